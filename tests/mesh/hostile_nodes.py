@@ -39,6 +39,7 @@ KINDS = {
 
 # for types with a form
 SOME = (1, 100, "a", UUID, "0" * 32, "10.0.0.1", "10.0.0.0/24", "52:54:00:00:00:01", "ingress", "IPv4", "vdb")
+SOME += ("images/a", "token.key")
 
 
 def fits(value, kind) -> bool:
@@ -103,7 +104,8 @@ class Lab(Cluster):
         for node in (self.controller_node, self.host):
             node.on_gap(lambda topic, publisher, node=node: self.gaps.append((node.node, topic, publisher)))
             for surface in OURS:
-                if not declared(surface.topic).served_by.isdisjoint(node.identity.certificate.roles):
+                roles = {*node.identity.certificate.roles, *([Role.MEMBER] if node is self.host else [])}
+                if not declared(surface.topic).served_by.isdisjoint(roles):
                     self.offer(node, surface)
             node.start()
         self.sees(self.host, self.controller_node)

@@ -111,7 +111,9 @@ def test_threat_who_may_not_answer_a_topic_is_not_asked(lab, evil):
                         assert not str(refused).startswith(evil.node), "a right one was asked, and refused"
             if not calls:  # a topic of casts
                 continue
-            row = calls[0]
+            # A call by name has no topic, so the name must not also belong to a topic that the node may serve.
+            shared = {name for other in OURS if may(evil, other.topic) for name in other.methods()}
+            row = next(one for one in calls if one.name not in shared)
             ways = {
                 "its node": lambda s=surface, r=row, a=asker: a.call_client.ask(
                     s.topic, None, r.name, encode(arguments_of(r)), r.timeout, total_s=10, node=evil.node
@@ -422,7 +424,7 @@ def test_a_late_handshake_does_not_hide_the_topics_that_a_peer_must_not_offer(la
     wait_until(lambda: peer.info.serial == evil.this.serial and peer.wrong)
     wrong, older = peer.wrong, msgspec.structs.replace(peer.info, serial=peer.info.serial - 1, topics=peer.wrong)
     roster.prove(peer.chain, older, peer.info.key)
-    assert (peer.wrong, peer.info.topics) == (wrong, ())
+    assert (peer.wrong, peer.info.topics) == (wrong, ("replica",))
 
 
 @pytest.mark.design("EN9")
@@ -438,7 +440,8 @@ def test_a_wrong_server_is_logged_once_and_shown_with_the_remedy(lab, caplog):
         for part in ("conductor", "roles: member", "topics: *", "nova0 evict evil"):
             assert part in said[0]
         member = next(m for m in node.members() if m.node == evil.node)
-        assert set(member.wrong_topics) == {surface.topic for surface in OURS} and member.topics == ()
+        assert set(member.wrong_topics) == {surface.topic for surface in OURS} - {"replica"}
+        assert member.topics == ("replica",)  # Any member can be the standby.
         assert "nova0 evict evil" in member.detail
     with connect(lab.host.settings.socket_path) as client:
         found = membership._wrong_servers(client.members())
@@ -452,7 +455,7 @@ def test_topics_that_cannot_be_printed_are_not_kept(lab):
     evil.start()
     lab.sees(evil, lab.controller_node)
     member = next(m for m in lab.controller_node.members() if m.node == evil.node)
-    assert member.topics == ("user/fine",)
+    assert member.topics == ("user/fine", "replica")
     assert len(member.wrong_topics) == 64 and len(member.detail) < 1500
 
 
@@ -494,7 +497,8 @@ def test_a_node_does_not_offer_what_nobody_would_ask_it_and_says_the_remedy(lab)
 @pytest.mark.design("EN11")
 def test_new_certificates_name_the_topics_of_their_role(lab):
     assert lab.controller_node.identity.certificate.topics == (
-        "compute", "conductor", "images", "network", "notifications", "prices", "volume", "user/*",
+        "compute", "conductor", "controller", "images", "leader", "network", "notifications", "prices", "volume",
+        "user/*",
     )  # fmt: skip
     assert lab.host.identity.certificate.topics == ("compute", "network", "volume", "user/*")
     settings = lab.settings("lab6", roles=("member",))
@@ -556,7 +560,8 @@ def test_two_surfaces_say_the_same_of_one_topic():
 
 def test_every_surface_of_ours_says_who_answers_it():
     for surface in OURS:
-        assert declared(surface.topic) is not None and surface.served_by in (CONTROLLER, HOST), surface
+        assert declared(surface.topic) is not None, surface
+        assert surface.served_by in ((MEMBER,) if surface.topic == "replica" else (CONTROLLER, HOST)), surface
         for row in surface.methods().values():
             assert set(row.allow) <= {CONTROLLER, HOST, MEMBER, SELF}
 
@@ -637,9 +642,9 @@ def test_what_a_wrong_server_says_of_a_topic_is_not_shown(lab):
     """threat: forged signatures of a controller's methods in `nova0 agents describe` and GET /mesh/v1/surfaces."""
     evil = lab.hostile("member of before")
     told = {one["node"]: one["answer"] for one in lab.host.delegated_calls.everyone("describe", 5)}
-    assert {row["agent"] for row in told[evil.node]} == {"mesh"}
+    assert {row["agent"] for row in told[evil.node]} == {"mesh", "replica"}
     assert "conductor" in {row["agent"] for row in told["lab0/controller"]}
-    assert {row["agent"] for row in lab.host.delegated_calls.describe(evil.node)} == {"mesh"}
+    assert {row["agent"] for row in lab.host.delegated_calls.describe(evil.node)} == {"mesh", "replica"}
 
 
 def test_nobody_reaches_a_wrong_server_by_the_machines_socket(lab):
