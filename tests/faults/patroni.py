@@ -67,6 +67,11 @@ class Box(Machine):
         with suppress(requests.RequestException):
             return requests.get(f"http://{self.address}:8008/{role}", timeout=2).ok
 
+    def is_streaming(self):
+        with suppress(requests.RequestException):
+            status = requests.get(f"http://{self.address}:8008/patroni", timeout=2).json()
+            return status.get("replication_state") == "streaming"
+
     def has_vip(self):
         return f"|-- {VIP}\n" in Path(f"/proc/{self._witness.pid}/net/fib_trie").read_text()
 
@@ -104,7 +109,8 @@ class Box(Machine):
 
 def wait_for_replication(boxes):
     def is_healthy():
-        replicas = [one for one in boxes if one.database_is("replica")]
+        # A former primary reports that it is a replica for a moment, before it has been rewound.
+        replicas = [one for one in boxes if one.database_is("replica") and one.is_streaming()]
         return len(replicas) == 2 and any(one.database_is("synchronous") for one in replicas)
 
     wait_until(is_healthy, "Patroni has two standbys, of which one is synchronous", timeout_s=300, interval_s=0.5)
