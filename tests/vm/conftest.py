@@ -60,8 +60,10 @@ def tiny_image() -> tiny.Built:
     with open(KEPT / "tiny.lock", "w") as lock:  # one worker builds it
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (place / "tiny.json").exists():
-            return tiny.build(place)
+            tiny.build(place)
     files = [place / f"tiny.{kind}" for kind in ("vmlinuz", "initrd", "qcow2", "json")]
+    for path in files:  # Each test's libvirtd changes their owner, also while another test's guest is starting.
+        path.chmod(0o644)
     return tiny.Built(
         kernel=files[0],
         ramdisk=files[1],
