@@ -16,7 +16,9 @@ from tests.waiting import wait_until
 
 @pytest.fixture
 def cloud(tmp_path):
-    made = Cloud(tmp_path, hosts=1)
+    # Servers are created for as long as the commands take, which can fill a host of the default size.
+    size = {"NOVA0_FAKE__VCPUS": "4096", "NOVA0_FAKE__MEMORY_MB": "16777216", "NOVA0_FAKE__DISK_GB": "65536"}
+    made = Cloud(tmp_path, hosts=1, **size)
     try:
         yield made.start()
     finally:
