@@ -26,7 +26,7 @@ class Counter(CounterAPI):
 
 class NameAPI(Surface):
     topic = "name"
-    served_by = CONTROLLER
+    served_by = MEMBER  # A topic of controllers would appear in their certificates in other test files too.
 
     @call(allow=HOST, repeatable=True)
     def name(self) -> str: ...
