@@ -18,6 +18,7 @@ from gevent import monkey
 
 from nova0.controller.db.backends.postgresql_connection import (
     BEGIN_ALONE,
+    BEGIN_READING,
     BEGIN_SHARED,
     LIMIT_IDLE_TIME,
     PostgresqlConnection,
@@ -32,7 +33,8 @@ _sleep = monkey.get_original("time", "sleep")
 TWICE = "NOVA0_CLOSURES_TWICE"  # in the environment, for tests: every closure is run, rolled back and run again
 PAUSE_S = 0.05  # between two tries to reach the server
 MIGRATION_S = 600.0  # for one statement of a start
-_ROW_LOCK_MS = 50  # then it counts as a conflict: the server itself would look for a deadlock only after a second
+# A longer wait for a row lock counts as a conflict. The server would look for a deadlock only after a second.
+_LIMIT_LOCK_TIME = "SET LOCAL lock_timeout = 50"
 # Serialization, deadlock, row lock; and a unique value, which another may have taken since the closure saw it free.
 _CONFLICTS = ("40001", "40P01", "55P03", "23505")
 _READ_ONLY = "25006"
@@ -43,7 +45,7 @@ _COMMIT = """
     COMMIT
 """
 # A takeover needs the exclusive lock, so the epoch cannot change between this check and the commit.
-_CHECK_EPOCH = """; DO $$ BEGIN IF NOT EXISTS (SELECT FROM leader_lease WHERE epoch = {:d}) THEN
+_CHECK_EPOCH = """DO $$ BEGIN IF NOT EXISTS (SELECT FROM leader_lease WHERE epoch = {:d}) THEN
     RAISE 'the epoch has changed' USING ERRCODE = 'N0001'; END IF; END $$"""
 # A write, so that its commit waits for a synchronous standby as the one in doubt did not.
 _RECALL = "UPDATE store_writer SET commits = commits WHERE id = ? RETURNING commits, mark"
@@ -61,7 +63,7 @@ class PostgresqlStore(Store):
     writes_together = 32  # PostgreSQL slows down for everybody beyond 64 savepoints in a transaction
 
     def __init__(self, url: str, connections: int, timeout_s: float, epoch: int = 0) -> None:
-        self._timeout_s, self._check_epoch = timeout_s, _CHECK_EPOCH.format(epoch) if epoch else ""
+        self._timeout_s, self._check_epoch = timeout_s, [_CHECK_EPOCH.format(epoch)] if epoch else []
         self._twice = bool(os.environ.get(TWICE))
         self._id, self._commits = uuid.uuid4().hex, 0
         self._in_doubt: list[Job] | None = None  # whose commit was sent and not answered
@@ -90,13 +92,13 @@ class PostgresqlStore(Store):
         def attempt() -> None:
             if connection.is_closed():
                 self._has_everything(connection)
-            connection.begin_reading()
+            connection.defer(BEGIN_READING)
             for job in jobs * (2 if self._twice else 1):
                 self._run(job)
                 if self._statement_failed(connection, job):
                     connection.abandon()
-                    connection.begin_reading()
-            connection.execute_sql("COMMIT")
+                    connection.defer(BEGIN_READING)
+            connection.end_reading()
 
         self._with_retries(connection, jobs, attempt)
 
@@ -139,13 +141,15 @@ class PostgresqlStore(Store):
         self._committed(jobs, wrote[0][0] if wrote else None)
 
     def _begin(self, connection: PostgresqlConnection, *, alone: bool) -> None:
-        begin = BEGIN_ALONE if alone else f"{BEGIN_SHARED}; SET LOCAL lock_timeout = {_ROW_LOCK_MS}"
-        connection.execute_sql(f"{begin}; {LIMIT_IDLE_TIME}{self._check_epoch}")
+        if alone:
+            connection.execute_sql("; ".join([BEGIN_ALONE, LIMIT_IDLE_TIME, *self._check_epoch]))
+        else:
+            connection.defer(*BEGIN_SHARED, _LIMIT_LOCK_TIME, LIMIT_IDLE_TIME, *self._check_epoch)
 
     def _run_each(self, connection: PostgresqlConnection, jobs: list[Job], of_all: tuple[str, ...]) -> None:
         for job in jobs:
             if len(jobs) > 1:
-                connection.execute_sql("SAVEPOINT job" if job is jobs[0] else "RELEASE job; SAVEPOINT job")
+                connection.defer(*([] if job is jobs[0] else ["RELEASE job"]), "SAVEPOINT job")
             self._run(job)
             self._statement_failed(connection, job, of_all)
             if job.error is not None and len(jobs) > 1:

@@ -10,7 +10,6 @@ import gevent
 import peewee
 import psycopg
 from psycopg.conninfo import conninfo_to_dict
-from psycopg.pq import TransactionStatus
 from psycopg.types.numeric import IntLoader
 
 from nova0.controller.db.backends.postgresql_statements import Statements
@@ -21,7 +20,8 @@ OLDEST = 15
 # Every transaction that writes holds this table's lock: shared with the others, or alone. LOCK takes no snapshot, so
 # who had to wait sees what those before did.
 BEGIN_ALONE = "BEGIN ISOLATION LEVEL SERIALIZABLE; LOCK TABLE schema_version IN SHARE ROW EXCLUSIVE MODE"
-BEGIN_SHARED = "BEGIN ISOLATION LEVEL SERIALIZABLE; LOCK TABLE schema_version IN ROW EXCLUSIVE MODE"
+BEGIN_SHARED = ("BEGIN ISOLATION LEVEL SERIALIZABLE", "LOCK TABLE schema_version IN ROW EXCLUSIVE MODE")
+BEGIN_READING = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY"
 # A process that stands still in a transaction can hold up the others for this many milliseconds.
 LIMIT_IDLE_TIME = "SET LOCAL idle_in_transaction_session_timeout = 5000"
 _OUTSIDE_SCHEMA = {"schema_version", "store_writer", "leader_lease", "known_controller", "shared_setting"}
@@ -89,6 +89,7 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
         self.shown = f"postgresql://{place}/{given.get('dbname', '')}"
         self.timeout_s = timeout_s
         self.failure: Exception | None = None
+        self._deferred: list[str] = []
         self._options = {
             "target_session_attrs": "read-write",  # of several hosts, the primary
             "connect_timeout": max(2, math.ceil(timeout_s / 3)),
@@ -136,11 +137,12 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
 
     def execute_sql(self, sql: str, params: Any = None) -> Any:
         self.statements += 1
+        before, self._deferred = self._deferred, []
         try:
             self.connection()
             self._runner.timeout_s = self.timeout_s
             try:
-                return self._runner.run(sql, params)
+                return self._runner.run(sql, params, before)
             except psycopg.Error:
                 with peewee.__exception_wrapper__:  # type: ignore[attr-defined]
                     raise
@@ -148,8 +150,20 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
             self.failure = self.failure or error
             raise
 
+    def defer(self, *statements: str) -> None:
+        """Send these single statements in the round trip of the next one, which also raises their errors."""
+        self._deferred += statements
+
     def begin_reading(self) -> None:
-        self.execute_sql("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
+        self.execute_sql(BEGIN_READING)
+
+    def end_reading(self) -> None:
+        """End a read-only transaction without waiting for the answer, because its outcome cannot matter."""
+        if self._deferred:
+            self._deferred = []
+            return
+        with peewee.__exception_wrapper__:  # type: ignore[attr-defined]
+            self._runner.commit_without_waiting()
 
     def begin_alone(self) -> None:
         if not self._has("schema_version"):
@@ -161,7 +175,8 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
         self.execute_sql(f"BEGIN; {LIMIT_IDLE_TIME}")
 
     def abandon(self) -> None:
-        if not self.is_closed() and self.connection().pgconn.transaction_status != TransactionStatus.IDLE:
+        self._deferred = []
+        if not self.is_closed() and self._runner.is_in_transaction():
             try:
                 self.execute_sql("ROLLBACK")
             except peewee.PeeweeException:

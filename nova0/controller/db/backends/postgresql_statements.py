@@ -12,7 +12,7 @@ import psycopg
 from gevent import monkey
 from psycopg.adapt import PyFormat, Transformer
 from psycopg.errors import error_from_result
-from psycopg.pq import ExecStatus
+from psycopg.pq import ConnStatus, ExecStatus, TransactionStatus
 from psycopg.pq.abc import PGresult
 
 from nova0.controller.db.sql.connection import Result
@@ -23,7 +23,7 @@ MAX_KNOWN = 1000  # When this many different statements have run, all prepared o
 PREPARE_AFTER = 3
 # A plan that was made for an almost empty table reads the whole table, and the server keeps it until the next ANALYZE.
 MAX_PLAN_AGE_S = 3.0
-_FAILED, _HAS_ROWS = int(ExecStatus.FATAL_ERROR), int(ExecStatus.TUPLES_OK)
+_FAILED, _HAS_ROWS, _SYNC = int(ExecStatus.FATAL_ERROR), int(ExecStatus.TUPLES_OK), int(ExecStatus.PIPELINE_SYNC)
 
 
 class Statements:
@@ -41,14 +41,22 @@ class Statements:
         self._names: dict[tuple[str, Any], bytes] = {}
         self._columns: dict[str, list[tuple[str]]] = {}
         self._planned_at = time.monotonic()
+        self._is_committing = False
 
-    def run(self, sql: str, params: Sequence[Any] | None = None) -> Result:
-        """Return the result. Without parameters, `sql` may hold several statements, and the first one's is returned."""
-        if params:
-            self._send_with(sql, params)
-        else:
-            self._libpq.send_query(sql.encode())
-        answer = self._answer()
+    def commit_without_waiting(self) -> None:
+        """Send COMMIT. The next `run` reads its answer, and raises its error."""
+        self._libpq.send_query(b"COMMIT")
+        self._is_committing = True
+
+    def run(self, sql: str, params: Sequence[Any] | None = None, before: Sequence[str] = ()) -> Result:
+        """Return the result. Without parameters, `sql` may hold several statements, and the first one's is returned.
+
+        The single statements in `before` run first, in the same round trip. If one fails, its error is raised.
+        """
+        if self._is_committing:
+            self._is_committing = False
+            self._answers()
+        answer = self._run_with(sql, params, before) if params else self._run_plain(*before, sql)[len(before)]
         if answer.status != _HAS_ROWS:
             if not params and ("ALTER " in sql or "DROP " in sql):  # The result types of statements may have changed.
                 self._drop_prepared()
@@ -61,17 +69,35 @@ class Statements:
                 self._columns[sql] = columns
         return Result(self._values.load_rows(0, answer.ntuples, tuple), columns, answer.ntuples)
 
-    def _send_with(self, sql: str, params: Sequence[Any]) -> None:
+    def is_in_transaction(self) -> bool:
+        return not self._is_committing and self._libpq.transaction_status != TransactionStatus.IDLE
+
+    def _run_plain(self, *statements: str) -> list[PGresult]:
+        self._libpq.send_query("; ".join(statements).encode())
+        return self._answers()
+
+    def _run_with(self, sql: str, params: Sequence[Any], before: Sequence[str]) -> PGresult:
+        libpq = self._libpq
         if time.monotonic() - self._planned_at > MAX_PLAN_AGE_S:
-            self.run("DISCARD PLANS")
-            self._planned_at = time.monotonic()
+            before, self._planned_at = [*before, "DISCARD PLANS"], time.monotonic()
         values = self._values.dump_sequence([_plain(value) for value in params], [PyFormat.AUTO] * len(params))
         types, formats = self._values.types, self._values.formats
-        name = self._names.get((sql, types)) or self._prepare(sql, types)
-        if name:
-            self._libpq.send_query_prepared(name, values, formats)
-        else:
-            self._libpq.send_query_params(_numbered(sql), values, types, formats)
+        if not (name := self._names.get((sql, types))):
+            if before:  # Preparing can fail, so it must happen inside the transaction or savepoint that these begin.
+                self._run_plain(*before)
+            name, before = self._prepare(sql, types), ()
+        if not before:
+            if name:
+                libpq.send_query_prepared(name, values, formats)
+            else:
+                libpq.send_query_params(_numbered(sql), values, types, formats)
+            return self._answers()[0]
+        libpq.enter_pipeline_mode()
+        for statement in before:
+            libpq.send_query_params(statement.encode(), None)
+        libpq.send_query_prepared(name or b"", values, formats)
+        libpq.pipeline_sync()
+        return self._answers(in_pipeline=True)[-1]
 
     def _prepare(self, sql: str, types: Any) -> bytes | None:
         if len(self._runs) >= MAX_KNOWN:
@@ -81,19 +107,18 @@ class Statements:
             return None
         name = b"s%d" % len(self._names)
         self._libpq.send_prepare(name, _numbered(sql), types)
-        self._answer()
+        self._answers()
         self._names[sql, types] = name
         return name
 
     def _drop_prepared(self) -> None:
         if self._names:
-            self._libpq.send_query(b"DEALLOCATE ALL")
-            self._answer()
+            self._run_plain("DEALLOCATE ALL")
         self._names.clear()
         self._runs.clear()
         self._columns.clear()
 
-    def _answer(self) -> PGresult:
+    def _answers(self, *, in_pipeline: bool = False) -> list[PGresult]:
         libpq = self._libpq
         if not libpq.flush():
             self._wait()  # Asking libpq first would release the GIL once more for each statement.
@@ -111,13 +136,18 @@ class Statements:
                     raise
                 break  # The server said why it closed the connection.
             if (result := libpq.get_result()) is None:
+                if not in_pipeline or libpq.status == ConnStatus.BAD:  # In a pipeline, None ends each statement.
+                    break
+            elif result.status == _SYNC:
+                libpq.exit_pipeline_mode()
                 break
-            results.append(result)
+            else:
+                results.append(result)
         for result in results:
             if result.status == _FAILED:
                 error = error_from_result(result)
                 raise error if error.sqlstate else psycopg.OperationalError(str(error))
-        return results[0]
+        return results
 
     def _wait(self) -> None:
         if not self._poller.poll(self.timeout_s * 1000):

@@ -37,7 +37,7 @@ class Connection(peewee.Database, ABC):
     """Blocking, for one thread; it connects at its first statement. Values are marked `?` on both databases.
 
     `shown` names the store for people, without a password. `statements` counts what closures and the store sent: on
-    PostgreSQL each is a round trip."""
+    PostgreSQL it counts round trips."""
 
     dialect: ClassVar[str]  # "sqlite" or "postgresql"
     string_agg: ClassVar[str]  # its name of that aggregate function
