@@ -59,12 +59,14 @@ nav:
       - how-to/aws.md
       - how-to/certificates.md
       - how-to/testing.md
+      - how-to/write-a-driver.md
   - Reference:
       - reference/commands.md
       - reference/options.md
       - reference/ports-and-files.md
       - reference/input-files.md
       - reference/web-ui.md
+      - reference/drivers.md
       - reference/guest-hardware.md
       - reference/server-actions.md
       - reference/operations.md

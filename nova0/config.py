@@ -76,7 +76,8 @@ declare(
         cfg.StrOpt(
             "compute_driver",
             default="auto",
-            help="Virt driver: auto (libvirt), libvirt, fake, a plugin's name, or package.module:Class.",
+            help="Virt driver: auto (libvirt), a name from docs/reference/drivers.md, a plugin's name, or "
+            "package.module:Class. Separate several drivers with commas, as in libvirt,lxc.",
         ),
         cfg.StrOpt(
             "image_mirror",

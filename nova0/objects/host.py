@@ -8,6 +8,7 @@ from typing import Annotated, Literal
 import msgspec
 from msgspec import Meta
 
+from nova0.objects.capabilities import MAX_DRIVERS, Capabilities
 from nova0.objects.fields import (
     Address,
     AddressOrNone,
@@ -184,6 +185,7 @@ class HostState(msgspec.Struct, kw_only=True):
     hardware: Hardware = Hardware()
     # (arch, hypervisor type, vm mode)
     supported: Annotated[list[tuple[Word, Word, Word]], Meta(max_length=MOST)] = []
+    drivers: Annotated[tuple[Capabilities, ...], Meta(max_length=MAX_DRIVERS)] = ()  # Release 0.1.0 reports none.
     disk_free_gb: Size = 0
     shared_storage: StorageId = ""  # where it makes root disks; its `disk_gb` is of that
     pools: Annotated[tuple[Pool, ...], Meta(max_length=MOST_POOLS)] = ()  # its `volume_backends`

@@ -156,6 +156,7 @@ BY_THEMSELVES = {  # in test_scheduling.py and test_scheduler_policies.py
     "AggregateMultiTenancyIsolation", "ComputeCapabilitiesFilter", "GroupAntiAffinityFilter", "ImagePropertiesFilter",
     "JsonFilter", "RetryFilter", "TraitsFilter", "CustomResourcesFilter",
     "DeviceFilter",  # in unit/scheduler/test_filters.py, because every fake host offers all devices
+    "DriverFilter",  # in test_driver_capabilities.py
     "NetworkFilter",  # in operations/test_provider_networks.py
 }  # fmt: skip
 

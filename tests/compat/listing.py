@@ -56,6 +56,7 @@ PYTHON_NAMES = {
     "nova0.mesh.streams.stream": "Stream",
     "nova0.mesh.streams.tickets": "Ticket",
     "nova0.mesh.surface": "Surface call cast every Timeout SHORT NORMAL LONG Role CONTROLLER HOST MEMBER OPERATOR SELF",
+    "nova0.objects.capabilities": "Capabilities Operation",
     "nova0.objects.instance": "GuestSpec Instance",
     "nova0.objects.server_spec": "ServerSpec",
     "nova0.testing": "CloudError EphemeralCloud",

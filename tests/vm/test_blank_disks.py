@@ -15,6 +15,7 @@ MARKS = "dd if=/dev/vdb bs=1 skip=1144 count=10 2> /dev/null; dd if=/dev/vdc bs=
 
 
 @pytest.mark.parametrize("on_volume", [False, True])
+@pytest.mark.supports("libvirt", "swap_and_ephemeral_disks")
 def test_they_are_formatted_and_the_ephemeral_one_is_kept_by_live_and_cold_moves(real, on_volume):  # noqa: F811
     name = f"blanks-{on_volume}".lower()
     flavor = {"id": name, "name": name, "vcpus": 1, "ram": 128, "disk": 1, "swap": 16, "OS-FLV-EXT-DATA:ephemeral": 1}

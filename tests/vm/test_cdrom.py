@@ -54,6 +54,7 @@ def guest(real, tmp_path_factory):  # noqa: F811
     return Guest(real, real.sql("SELECT uuid FROM instance")[0][0])
 
 
+@pytest.mark.supports("libvirt", "change_cd")
 def test_it_installs_from_its_cd_and_then_boots_as_drive_and_boot_order_say(guest):
     cloud = guest.cloud
     assert guest.says() == "first installs"

@@ -67,6 +67,7 @@ def log_in_and_type(lab: Lab, viewer: Viewer, size: tuple[int, int]) -> None:
 
 
 @pytest.mark.covers("S008", "S016", "S311", "S315", "S323", "S324", "S327")
+@pytest.mark.supports("libvirt", "serial_console", "vnc_console")
 def test_a_guest_is_typed_into_and_looked_at(lab: Lab, tmp_path):
     lab.nova0("lab1", "launch", "tiny", "first", timeout_s=120)
     wait_until(lambda: "login:" in lab.nova0("lab1", "log", "first"), "its login", timeout_s=90)

@@ -34,6 +34,7 @@ def driver(host):
 
 
 @pytest.mark.parametrize("case", sample(CASES, gate=["windows", "virtio-scsi"]))
+@pytest.mark.supports("libvirt", "firmware_and_device_models")
 def test_qemu_has_the_devices_that_the_image_asks_for(host, driver, tiny_image, case):
     properties, expected = CASES[case]
     server = instance(1, devices=requested(FLAVOR, properties))

@@ -50,6 +50,7 @@ def back_up(cloud, *more):
     return json.loads(cloud.nova0("backup", "--all", str(cloud.backups), "--json", *more))["read_bytes"]
 
 
+@pytest.mark.supports("libvirt", "backup")
 def test_later_backups_read_only_changes_and_a_deleted_server_returns(cloud):
     assert back_up(cloud) > 24 * MIB
     write(cloud, "/dev/urandom", 63, 2)

@@ -135,6 +135,7 @@ def test_a_guest_obeys_the_power_button_keeps_its_files_and_its_host_key(lab):
 @pytest.mark.covers("S277", "S378")
 @pytest.mark.parametrize("bus", ["virtio", "ide"])
 @pytest.mark.full
+@pytest.mark.supports("libvirt", "config_drive", "direct_kernel_boot")
 def test_a_guest_without_a_network_knows_itself_by_its_config_drive(lab, bus):
     made = instance(7, user_data=USER_DATA, config_drive=True)
     made.image.properties.update(hw_cdrom_bus=bus, hw_machine_type="pc" if bus == "ide" else "q35")

@@ -20,6 +20,7 @@ def opened(host):
 
 
 @pytest.mark.covers("S238", "S240", "S248", "S256", "S274", "S039")
+@pytest.mark.supports("libvirt", "lifecycle", "pause", "console_log")
 class TestLibvirt(DriverContract):
     obeys_shutdown_s = 20.0
 

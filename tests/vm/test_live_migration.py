@@ -138,6 +138,7 @@ def real(switch, capability_cache, tiny_image):
 
 
 @pytest.mark.covers("S217", "S259", "S317")
+@pytest.mark.supports("libvirt", "live_migration")
 def test_it_moves_with_its_memory_its_disk_and_its_connection(real):
     attached = real.ask(
         real.server, "attach", "POST", "/os-interface", {"interfaceAttachment": {"net_id": real.network}}
@@ -349,6 +350,7 @@ def test_a_host_is_drained_while_its_guests_work_and_others_are_booted(real):
 
 
 @pytest.mark.full
+@pytest.mark.supports("libvirt", "evacuate")
 def test_its_host_is_drained_and_the_next_dies_and_is_evacuated(real):
     source, target = real.place(), real.other()
     real.request("PUT", "/v2.1/os-services/disable", {"host": "lab1", "binary": "nova-compute"}, "2.11")

@@ -117,6 +117,7 @@ def server(real):
 
 
 @pytest.mark.covers("S258", "S231")
+@pytest.mark.supports("libvirt", "snapshot")
 def test_a_snapshot_of_a_running_guest_has_what_was_not_yet_on_its_disk(real, server):
     real.ssh("echo fresh > /root/unsynced")
     real.nova0("snapshot", "one", "copy")
@@ -126,6 +127,7 @@ def test_a_snapshot_of_a_running_guest_has_what_was_not_yet_on_its_disk(real, se
 
 
 @pytest.mark.covers("S278")
+@pytest.mark.supports("libvirt", "suspend")
 def test_a_suspended_guest_goes_on_with_its_memory_and_is_copied_in_any_state(real, server):
     real.ssh("echo memory > /dev/shm/data")
     for action, status in (("suspend", "SUSPENDED"), ("pause", "PAUSED")):
@@ -137,6 +139,7 @@ def test_a_suspended_guest_goes_on_with_its_memory_and_is_copied_in_any_state(re
 
 
 @pytest.mark.covers("S277", "S289", "S339")
+@pytest.mark.supports("libvirt", "set_password", "diagnostics", "crash_dump")
 def test_password_counters_and_an_interrupt(real, server):
     real.do(server, "changePassword", {"adminPass": "open sesame"})
     hashed = real.ssh("grep ^root: /etc/shadow | cut -d: -f2")
@@ -160,6 +163,7 @@ def test_password_counters_and_an_interrupt(real, server):
     assert 0 < busy["cpu_percent"] <= 100 and busy["memory_mib"] > 16 and None not in busy.values(), busy
 
 
+@pytest.mark.supports("libvirt", "attach_interface")
 def test_an_interface_comes_and_goes_while_it_runs(real, server):
     network = real.request("POST", "/network/v2.0/networks", {"network": {"name": "second"}}).json()["network"]["id"]
     real.request(
@@ -207,6 +211,7 @@ def test_a_port_that_comes_back_before_its_guest_has_let_go_of_it_works(real, se
     checker.settle(real)
 
 
+@pytest.mark.supports("libvirt", "rescue")
 def test_a_rescued_server_has_its_disk_beside_it(real, server):
     real.nova0("rescue", "one")
     assert (
@@ -218,6 +223,7 @@ def test_a_rescued_server_has_its_disk_beside_it(real, server):
 
 
 @pytest.mark.covers("S279", "S006")
+@pytest.mark.supports("libvirt", "cold_migration")
 def test_it_migrates_with_its_data_and_address_and_goes_back_without_what_it_wrote_there(real, server):
     before, other = real.show(server), real.lab.servers()["two"]["addresses"][0]
     reaches = f"ping -c 1 -w 20 {other} > /dev/null && cat /root/data"
@@ -229,6 +235,7 @@ def test_it_migrates_with_its_data_and_address_and_goes_back_without_what_it_wro
 
 
 @pytest.mark.covers("S279", "S280")
+@pytest.mark.supports("libvirt", "resize")
 def test_it_is_resized(real, server):
     real.nova0("resize", "one", "large", "--confirm")
     data, sectors, _, memory_kib, _ = real.ssh("cat /root/data /sys/block/vda/size; head -n 1 /proc/meminfo").split()
@@ -249,6 +256,7 @@ def test_a_header_that_names_a_file_of_roots_gets_it_for_nobody(real, server):
 
 
 @pytest.mark.covers("S287")
+@pytest.mark.supports("libvirt", "shelve")
 def test_it_is_shelved_and_comes_back(real, server):
     real.nova0("shelve", "one")
     assert not any(server in real.guests(host) for host in real.host_dirs)
@@ -274,6 +282,7 @@ def test_a_domain_that_somebody_removed_comes_back_by_a_hard_reboot_and_its_disk
     assert real.ssh("cat /root/data") == "precious"
 
 
+@pytest.mark.supports("libvirt", "rebuild")
 def test_a_rebuild_replaces_its_data_and_keeps_its_address(real, server):
     addresses = real.show(server)["addresses"]
     real.nova0("rebuild", "one", "--yes")

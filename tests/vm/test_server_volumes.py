@@ -39,6 +39,7 @@ def written(cloud, server="one"):
 
 
 @pytest.mark.covers("S094")
+@pytest.mark.supports("libvirt", "volumes")
 def test_a_guest_writes_to_its_volume_takes_it_to_another_host_and_lets_go_of_it(cloud):
     assert cloud.nova0("volume", "attach", "data", "one") == "one has data attached as /dev/vdb\n"
     before, source = written(cloud), cloud.show(cloud.server)[HOST]

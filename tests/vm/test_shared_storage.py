@@ -86,6 +86,7 @@ def runs_by_post_copy(real, host):
 
 
 @pytest.mark.covers("S217", "S163")
+@pytest.mark.supports("libvirt", "shared_storage")
 def test_it_migrates_without_its_disk(real, tmp_path):
     real.nova0("backup", "--all", str(tmp_path / "backups"))  # From here on, the disk has a dirty bitmap.
     before = real.ssh("head -c 4000000 /dev/urandom > /root/noise; sync; md5sum /root/noise")

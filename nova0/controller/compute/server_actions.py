@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.compute import instances, preconditions
+from nova0.controller.compute import driver_support, instances, preconditions
 from nova0.controller.compute.expiry import times as expiry
 from nova0.controller.conductor import instance_actions, kinds
 from nova0.controller.conductor.kinds import ANY, Kind, Task
@@ -46,6 +46,7 @@ def begin_task(
         )
     if task.state is None and len(unfinished(uuid)) >= MOST_QUEUED:
         raise Conflict(f"Instance {uuid} has {MOST_QUEUED} operations waiting. Retry when they have finished.")
+    driver_support.require_for(row, kind)
     holds.refuse_server_task(kind, task.name, uuid)
     if task.service_version:
         preconditions.all_hosts_have(task.service_version, f"'{task.name}'")

@@ -11,6 +11,7 @@ from nova0.controller.scheduler.filters.core_filter import CoreFilter
 from nova0.controller.scheduler.filters.custom_resources_filter import CustomResourcesFilter
 from nova0.controller.scheduler.filters.device_filter import DeviceFilter
 from nova0.controller.scheduler.filters.disk_filter import DiskFilter
+from nova0.controller.scheduler.filters.driver_filter import DriverFilter
 from nova0.controller.scheduler.filters.network_filter import NetworkFilter
 from nova0.controller.scheduler.filters.ram_filter import RamFilter
 from nova0.controller.scheduler.filters.server_group_affinity_filter import ServerGroupAffinityFilter
@@ -27,6 +28,7 @@ CLAIM: list[tuple[str, Filter]] = [
     (f"claim:{of.__name__}", of())
     for of in (
         ComputeFilter,
+        DriverFilter,
         NetworkFilter,
         DeviceFilter,
         CoreFilter,
@@ -103,7 +105,7 @@ def forced(request: Request, hosts: list[HostView]) -> list[str] | None:
     for name, number in takes.amounts.items():
         if why := host.misfit(name, number):
             raise NoValidHost(f"No valid host was found. {host.host} was forced: {why}")
-    if why := request.needs.refusal(host.state):
+    if why := DriverFilter().lack(host, request)[1] or request.needs.refusal(host.state):
         raise NoValidHost(f"No valid host was found. {host.host} was forced: {why}")
     if not host.enabled:
         raise NoValidHost(f"No valid host was found. {host.host} was forced and is disabled")

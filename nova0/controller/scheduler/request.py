@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import cached_property
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -12,7 +12,8 @@ from nova0.controller.network.physical.needs import Needs, of_server
 from nova0.controller.numbers import whole
 from nova0.controller.scheduler.hosts.host_view import PCI, STANDARD, Taken
 from nova0.controller.scheduler.values.hints import as_list
-from nova0.objects import numa
+from nova0.controller.volume import attachments
+from nova0.objects import capabilities, numa
 from nova0.objects.flavor import Flavor
 from nova0.objects.server_spec import ServerSpec
 
@@ -31,6 +32,15 @@ class Group(msgspec.Struct, frozen=True, kw_only=True):
         return self.members - {uuid}
 
 
+class DriverNeeds(NamedTuple):
+    """What a server requires of a host's driver."""
+
+    vm_mode: str
+    disk_format: str  # It is empty if the root disk is a volume.
+    volumes: bool
+    operations: tuple[capabilities.Operation, ...]
+
+
 class Request(ServerSpec, frozen=True, kw_only=True, dict=True, gc=True):
     """What was asked for, whose it is, and what there is of it already. `tried`: hosts that failed this request
     before."""
@@ -41,6 +51,7 @@ class Request(ServerSpec, frozen=True, kw_only=True, dict=True, gc=True):
     tried: tuple[str, ...] = ()
     group: Group | None = None
     needs: Needs = Needs()  # of its networks
+    has_volumes: bool = False  # It is set for a server that moves, because volumes may have been attached later.
 
     @classmethod
     def of(cls, row: InstanceRow, tried: tuple[str, ...] = ()) -> Request:
@@ -52,12 +63,23 @@ class Request(ServerSpec, frozen=True, kw_only=True, dict=True, gc=True):
             tried=tried,
             group=group_of(row.uuid, row.spec.hints),
             needs=of_server(row),
+            has_volumes=row.launched_at is not None and bool(attachments.of_server(row.uuid)),
         )
 
     @cached_property
     def takes(self) -> Taken:
         """What the server will hold on its host: the flavor's numbers, or what its `resources:` say instead."""
         return taken_by(self.flavor, self.image_properties, has_root=not self.root_volume)
+
+    @cached_property
+    def driver_needs(self) -> DriverNeeds:
+        volumes = self.root_volume or any(one.get("destination_type") == "volume" for one in self.block_devices)
+        return DriverNeeds(
+            capabilities.vm_mode(self.image_properties),
+            self.image.disk_format if self.image else "",
+            bool(volumes or self.has_volumes),
+            capabilities.required(self),
+        )
 
     @cached_property
     def traits(self) -> tuple[frozenset[str], frozenset[str]]:

@@ -6,8 +6,10 @@ from contextlib import ExitStack, suppress
 
 from nova0.host.backup.captures import Capture
 from nova0.host.guests.guests import Guests
+from nova0.host.virt import capabilities
 from nova0.host.volumes.volumes import Volumes
 from nova0.objects.backup import ROOT_DEVICE, Bitmaps
+from nova0.objects.capabilities import Operation
 from nova0.objects.errors import CaptureInterrupted, DriverError, NotSupported
 from nova0.objects.instance import Instance
 from nova0.objects.states import PowerState
@@ -22,7 +24,9 @@ def server(guests: Guests, uuid: str, disk: str, bitmaps: Bitmaps, hold: bool, c
         raise CaptureInterrupted("another operation on the server is in progress")
     with guests.locks.hold(uuid), ExitStack() as quiesced:
         record = guests.record(uuid, 0)
-        instance, driver = record.instance, guests.driver
+        instance, driver = record.instance, guests.driver.for_server(record.instance)
+        if Operation.BACKUP not in (declared := capabilities.of(type(driver))).operations:
+            raise NotSupported(f"{guests.host}: {declared.refusal('backups')}")
         if instance.disk != disk:
             raise CaptureInterrupted("the server's disk was replaced")
         disks = {} if instance.root_volume else {ROOT_DEVICE: disk}
@@ -61,7 +65,7 @@ def _quiesce(guests: Guests, instance: Instance, pause: bool, undo: ExitStack) -
     if guests.info(uuid).power_state != PowerState.RUNNING:
         return
     with suppress(NotSupported):
-        guests.driver.volumes()
+        guests.driver.for_server(instance).volumes()
         undo.callback(guests.volumes.thaw, uuid)
         if not guests.volumes.freeze(uuid) and instance.image_says("os_require_quiesce"):
             raise DriverError("the image sets os_require_quiesce, but no guest agent answers: stop the server first")

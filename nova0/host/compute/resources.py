@@ -14,6 +14,7 @@ from nova0.config import CONF, declare
 from nova0.host.compute.host_metrics import HostMetrics
 from nova0.host.disk.shared_storage import SharedStorage
 from nova0.host.guests import lease  # noqa: F401  (it declares what is read here)
+from nova0.host.virt import capabilities
 from nova0.host.virt.driver import Driver
 from nova0.mesh.errors import BadArguments
 from nova0.objects.errors import DriverError
@@ -128,6 +129,7 @@ class Resources:
                 if not self._driver.simulated:
                     measured = msgspec.structs.replace(measured, disk_gb=total >> 30, disk_free_gb=free >> 30)
         carries = self._carries()
+        drivers = tuple(capabilities.of(type(part)) for part in self._driver.parts())
         may_use_vlans = carries.physical_networks.keys() - {DEFAULT_PHYSICAL_NETWORK}
         lacks = [lacking(measured.host, one) for one in carries.kernel_lacks if one != "vlan" or may_use_vlans]
         return msgspec.structs.replace(
@@ -151,7 +153,8 @@ class Resources:
             cpu_allocation_ratio=CONF.cpu_allocation_ratio,
             ram_allocation_ratio=CONF.ram_allocation_ratio,
             disk_allocation_ratio=CONF.disk_allocation_ratio,
-            traits=sorted({*measured.traits, *CONF.traits}),
+            drivers=drivers,
+            traits=sorted({*measured.traits, *CONF.traits}.union(*(one.traits() for one in drivers))),
             resources={**measured.resources, **custom_resources()},
             metrics={**self._load.metrics(), **measured.metrics},
             notes=list(dict.fromkeys(one_line(note) for note in (*self._notes, *measured.notes, *lacks)))[:MOST_NOTES],

@@ -102,7 +102,7 @@ class Upkeep:
                 try:
                     ports = [port for port in record.instance.ports if port.tap in taps]
                     for port in ports:
-                        guests.networks.plug(port)
+                        guests.plug(record.instance, port)
                     lacks = guests.driver.mend(uuid, taps)
                     for port in ports:  # a guest may let go of one long after its detach was undone
                         guests.driver.attach_interface(record.instance, port)

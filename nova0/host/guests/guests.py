@@ -26,12 +26,15 @@ from nova0.host.guests.records import Record, Records, checked_uuid
 from nova0.host.guests.unassigned_guests import UnassignedGuests
 from nova0.host.guests.volumes import Volumes
 from nova0.host.image.cache import ImageCache
+from nova0.host.virt import capabilities
 from nova0.host.virt.driver import Driver, Found, disk_name
 from nova0.host.volumes.connectors import Connectors
+from nova0.objects.capabilities import VETH
 from nova0.objects.errors import InstanceNotFound, Stale
 from nova0.objects.fields import one_line
 from nova0.objects.host import GuestInfo, HeldGuest, Trouble
 from nova0.objects.instance import Instance, storage_of
+from nova0.objects.network.topology import Port
 from nova0.objects.states import PowerState
 from nova0.rpcapi.conductor import ConductorAPI
 from nova0.system.threads import let_others
@@ -229,6 +232,11 @@ class Guests:
             self.unplug_others(record, instance)
             record.instance = instance
             self.records.keep(record)
+
+    def plug(self, instance: Instance, port: Port) -> None:
+        """Create the kind of device that the server's driver needs for a port. Raise NetworkError."""
+        kind = capabilities.of(type(self.driver.for_server(instance))).port_kind
+        self.networks.plug(port, veth=kind == VETH)
 
     def unplug_others(self, record: Record, instance: Instance) -> None:
         """Before a record names that instance: taps that it would name no more could never be found again."""

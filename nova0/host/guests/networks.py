@@ -158,7 +158,7 @@ class Networks:
             self.driver.apply(view, even_older=went_back and not self.store_mismatch())
             self._serve(view.id)
 
-    def plug(self, port: Port) -> None:
+    def plug(self, port: Port, *, veth: bool = False) -> None:
         """Raises NetworkError. A network that is not carried (the machine restarted) is asked for first."""
         if port.network_id not in self.driver.carried():
             try:
@@ -167,7 +167,7 @@ class Networks:
                 if port.network_id not in self.driver.carried():
                     raise
         with self._lock, self._disk(f"plug {port.tap}"):
-            self.driver.plug(port)
+            self.driver.plug(port, veth=veth)
 
     def redirect(self, port: Port, tunnel_address: str | None) -> None:
         """See NetworkDriver.redirect. Where that fails its frames find their way with the next view."""

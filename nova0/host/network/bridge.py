@@ -59,14 +59,18 @@ class Bridges:
         batches.append(("bridge", links.flooding(name, seen.flooded.get(name, set()), self._peers(view))))
         return [(program, lines) for program, lines in batches if lines]
 
-    def plug(self, port: Port, bridge: str) -> None:
-        """The port's tap on its bridge, up."""
+    def plug(self, port: Port, bridge: str, *, veth: bool = False) -> None:
+        """Put the port's device on its bridge. It is a tap, or a veth pair whose other end is `port.peer`."""
         seen = links.look(self.host, self.cluster_id)
         known = seen.devices.get(port.tap)
         lines = []
         if known is None:
             seen.check_free(self.host, port.tap)
-            lines.append(f"tuntap add dev {port.tap} mode tap")
+            if veth:
+                seen.check_free(self.host, port.peer)
+                lines.append(f"link add name {port.tap} type veth peer name {port.peer} mtu {port.mtu}")
+            else:
+                lines.append(f"tuntap add dev {port.tap} mode tap")
             lines.append(f'link set dev {port.tap} alias "{links.alias(self.cluster_id, "port", port.id)}"')
             lines.append(f"link set dev {port.tap} addrgenmode none")  # the host says nothing there
         lines += links.brought(known, port.tap, mtu=port.mtu, master=bridge)

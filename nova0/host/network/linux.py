@@ -189,7 +189,7 @@ class LinuxNetworkDriver(Builder):
         ports = self._views[network_id].ports if network_id in self._views else ()
         return next((port.id for port in ports if port.has(address)), "")
 
-    def plug(self, port: Port) -> None:
+    def plug(self, port: Port, *, veth: bool = False) -> None:
         with self._lock:
             view = self._views.get(port.network_id)
             if view is None:
@@ -199,7 +199,7 @@ class LinuxNetworkDriver(Builder):
                 )
             if all(other.id != port.id for other in view.ports):  # else the view knows its rules better
                 self._change_ports(view, (*view.ports, port))
-            self._bridges.plug(port, view.bridge)
+            self._bridges.plug(port, view.bridge, veth=veth)
             port = next((other for other in view.ports if other.id == port.id), port)
             if port.limits:
                 shaping.shape(self.host, self.cluster_id, port)

@@ -86,8 +86,8 @@ class NetworkDriver(ABC):
         return None
 
     @abstractmethod
-    def plug(self, port: Port) -> None:
-        """Make the port's tap, on its network's bridge (applied before), ready for a guest."""
+    def plug(self, port: Port, *, veth: bool = False) -> None:
+        """Create the port's tap or veth pair on the bridge of its network, which must have been applied."""
 
     @abstractmethod
     def unplug(self, port_id: str) -> None:

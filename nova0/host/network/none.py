@@ -75,7 +75,7 @@ class NoopNetworkDriver(NetworkDriver):
     def carries(self) -> Carries:
         return self._carries
 
-    def plug(self, port: Port) -> None:
+    def plug(self, port: Port, *, veth: bool = False) -> None:
         if port.network_id not in self._recorded.revisions:
             raise NetworkError(
                 f"{self.host}: plug {port.tap}: network {port.network_name} is not set up on this host: apply it first"

@@ -240,7 +240,7 @@ def _plug_again(guests: Guests, record: Record, missing: set[str]) -> None:
                     if port.network_id in missing:
                         raise NetworkError(f"network {port.network_id} is not set up on this host")
                     try:
-                        guests.networks.plug(port)
+                        guests.plug(record.instance, port)
                     finally:
                         if port.network_id not in guests.networks.driver.carried():
                             missing.add(port.network_id)

@@ -34,7 +34,7 @@ def start(guests: Guests, uuid: str, action: Action | None = "start") -> GuestIn
             return guests.info(uuid)
         for port in record.instance.ports:
             try:
-                guests.networks.plug(port)
+                guests.plug(record.instance, port)
             except MeshError as error:
                 if isinstance(error, NetworkError):
                     raise

@@ -32,9 +32,9 @@ from nova0.system.threads import offload
 
 def export(guests: Guests, uuid: str, generation: int, disk: str, copy: str) -> str:
     """See ComputeAPI.export_disk."""
-    driver = guests.driver
     with guests.work_on(uuid, generation), file_errors(guests, uuid):
         instance, whole = guests.record(uuid, generation).instance, transfer(guests, uuid, copy)
+        driver = guests.driver.for_server(instance)
         if not whole.exists():
             _drop_transfer(guests, uuid, copy)
             part = whole.with_suffix(".out")
@@ -69,7 +69,7 @@ def receive(
     device: str = "",
 ) -> None:
     """See ComputeAPI.receive_disk."""
-    uuid, driver = instance.uuid, guests.driver
+    uuid, driver = instance.uuid, guests.driver.for_server(instance)
     if disk_format != driver.export_format:
         raise ImageUnusable(
             f"{guests.host}: the {driver.name} driver does not support {disk_format} disks: choose another host"
@@ -130,6 +130,7 @@ def drop(guests: Guests, uuid: str, generation: int, disk: str) -> None:
         for name in (disk_name(disk), config_drive_name(disk), nvram_name(disk)):
             offload((guests.files(uuid) / name).unlink, missing_ok=True)
         guests.driver.drop_tpm_state(uuid, disk)
+        guests.driver.drop_disk(uuid, disk)
         blanks = f"{blank_prefix(disk)}??"
         copies = (path for end in ("", ".out", ".part") for path in guests.transfers.glob(f"{uuid}-{blanks}{end}"))
         for path in (*guests.files(uuid).glob(disk_name(blanks)), *copies):

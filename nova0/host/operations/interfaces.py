@@ -19,7 +19,7 @@ def attach(guests: Guests, uuid: str, generation: int, port_id: str) -> None:
         guests.records.keep(record)
         for port in record.instance.ports:
             if port.id == port_id:
-                guests.networks.plug(port)
+                guests.plug(record.instance, port)
                 crash_point("host.attach.plugged")
                 guests.driver.attach_interface(record.instance, port)
         guests.networks.refresh_soon()

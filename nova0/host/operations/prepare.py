@@ -89,7 +89,7 @@ def _plug(guests: Guests, instance: Instance, networks: list[NetworkView]) -> No
     for view in networks:
         guests.networks.apply(view)
     for port in instance.ports:
-        guests.networks.plug(port)
+        guests.plug(instance, port)
 
 
 @contextmanager

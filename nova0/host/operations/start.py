@@ -52,7 +52,7 @@ def start_with_permission(guests: Guests, uuid: str, generation: int, found: Fou
     record.mirroring = None  # it ended with the guest before
     guests.records.keep(record)
     for port in record.instance.ports:
-        guests.networks.plug(port)
+        guests.plug(record.instance, port)
         guests.networks.redirect(port, None)  # after a live migration that was taken back
     guests.check(uuid, generation)
     guests.lease.check(uuid)

@@ -21,11 +21,12 @@ from nova0.host.virt.consoles import GuestConsoles
 from nova0.host.virt.live_migration import LiveMigration
 from nova0.host.virt.volumes import GuestVolumes
 from nova0.objects.backup import Bitmaps
+from nova0.objects.capabilities import Capabilities
 from nova0.objects.devices import FirmwareState
 from nova0.objects.diagnostics import Diagnostics, GuestCounters
 from nova0.objects.errors import DriverError, NotSupported
 from nova0.objects.host import HostState, Trouble
-from nova0.objects.instance import BlankDisk, Instance
+from nova0.objects.instance import BlankDisk, GuestSpec, Instance
 from nova0.objects.network.topology import Port
 from nova0.objects.states import PowerState
 from nova0.trace import spans
@@ -127,6 +128,8 @@ class Driver(ABC):
 
     - `name`: that of its entry point.
     - `formats`: of disk images that its guests boot from, in Glance's words; with iso they have CD drives.
+    - `capabilities`: its kind of guest, port and volume, and its optional operations. If it is None, the operations
+      are inferred from the methods that the class overrides.
     - `export_format`: of the copies of disks that it makes and takes.
     - `network_driver`: linux or none: what its guests need, where the option of that name is auto.
     - `packages`: the programs it runs, each with its Debian package.
@@ -136,6 +139,7 @@ class Driver(ABC):
 
     name: ClassVar[str] = ""
     formats: ClassVar[tuple[str, ...]] = ("raw", "qcow2")
+    capabilities: ClassVar[Capabilities | None] = None
     export_format: ClassVar[str] = "qcow2"
     network_driver: ClassVar[str] = "linux"
     packages: ClassVar[dict[str, str]] = {}
@@ -156,6 +160,14 @@ class Driver(ABC):
         self.host, self.cluster_id, self.state_dir = host, cluster_id, state_dir
         self.address, self.tunnel_address = address, tunnel_address
         self.on_event: Callable[[GuestEvent], None] = lambda event: None  # called in the loop; must not block
+
+    def parts(self) -> list[Driver]:
+        """Return the drivers that do the work. There are several only if `compute_driver` lists several."""
+        return [self]
+
+    def for_server(self, spec: GuestSpec) -> Driver:
+        """Return the one of `parts` that runs this server."""
+        return self
 
     def check(self) -> None:
         """Raises DriverError, with the remedy at its end, where `open` would fail. Asked before `open`; changes
@@ -278,6 +290,9 @@ class Driver(ABC):
 
     def drop_tpm_state(self, uuid: str, disk: str) -> None:  # noqa: B027  (most drivers have no TPM)
         """Delete the TPM state that belongs to a root disk, if it is kept outside the guest's directory."""
+
+    def drop_disk(self, uuid: str, disk: str) -> None:  # noqa: B027
+        """Delete a former root disk, if it is kept outside the guest's directory. A missing disk is no error."""
 
     def live_migration(self) -> LiveMigration:
         raise NotSupported(f"{self.host}: the {self.name} driver does not support live migration")

@@ -1,5 +1,4 @@
-"""Which virt driver this host runs: the one option `compute_driver`, by a name of the entry points `nova0.drivers`, or
-`package.module:Class`."""
+"""Loads the virt drivers that `compute_driver` lists, by entry point (`nova0.drivers`) or `package.module:Class`."""
 
 from __future__ import annotations
 
@@ -13,19 +12,35 @@ from nova0.host.virt.driver import Driver
 from nova0.objects.errors import DriverError
 
 GROUP = "nova0.drivers"
+# Nova has or had these drivers. nova0 does not, because they cannot be tested without their hypervisors.
+_ABSENT = {"xenapi": "XenAPI", "hyperv": "Hyper-V", "hyper-v": "Hyper-V"}
 
 
 def settled(name: str) -> str:
-    """What `auto` stands for; any other name as it is."""
-    return "libvirt" if name == "auto" else name
+    """Return the value of `compute_driver` with libvirt in place of auto."""
+    return ",".join("libvirt" if one == "auto" else one for one in map(str.strip, name.split(",")))
 
 
 def find(name: str, host: str) -> type[Driver]:
     """The driver's class. Raises DriverError with the names there are."""
     try:
-        return loader.load(GROUP, settled(name), Driver)  # type: ignore[type-abstract]
+        kinds = [_load(one) for one in settled(name).split(",")]
+        if len(kinds) == 1:
+            return kinds[0]
+        from nova0.host.virt.combined import combine
+
+        return combine(kinds)
     except DriverError as error:
         raise DriverError(f"{host}: compute_driver={name}: {error.message}") from error
+
+
+def _load(name: str) -> type[Driver]:
+    names = sorted({point.name for point in loader.offered(GROUP)})
+    if name not in names and ":" not in name and (product := _ABSENT.get(name.lower().partition(".")[0])):
+        raise DriverError(
+            f"nova0 has no {product} driver: use {', '.join(names)}, or write one (docs/how-to/write-a-driver.md)"
+        )
+    return loader.load(GROUP, name, Driver)  # type: ignore[type-abstract]
 
 
 def load_driver(

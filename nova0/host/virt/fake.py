@@ -24,6 +24,7 @@ from nova0.host.virt.fake_consoles import FakeConsoles
 from nova0.host.virt.fake_counters import made_up
 from nova0.host.virt.fake_guest import FakeGuest, FakeVolumes
 from nova0.host.virt.live_migration import LiveMigration, Receiving, Sending
+from nova0.objects.capabilities import SOCKET, Capabilities, Operation
 from nova0.objects.devices import CHOICES, FirmwareState, offer
 from nova0.objects.diagnostics import Diagnostics, DiskCounters, GuestCounters, NicCounters
 from nova0.objects.errors import DriverError, InstanceNotFound
@@ -78,6 +79,7 @@ _guests = msgspec.json.Decoder(dict[str, FakeGuest])
 class FakeDriver(Driver):
     name: ClassVar[str] = "fake"
     formats: ClassVar[tuple[str, ...]] = (*Driver.formats, "iso")
+    capabilities: ClassVar[Capabilities] = Capabilities(vm_mode="", volume_kind=SOCKET, operations=tuple(Operation))
     export_format: ClassVar[str] = "raw"
     network_driver: ClassVar[str] = "none"
     simulated: ClassVar[bool] = True

@@ -221,6 +221,11 @@ class Port(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         return tap_name(self.id)
 
     @property
+    def peer(self) -> str:
+        """Return the name of the guest's end of a veth pair, while that end is on the host."""
+        return self.tap.replace("n0t", "n0c", 1)
+
+    @property
     def ipv4(self) -> tuple[str, ...]:
         """Its IPv4 addresses."""
         return tuple(one.ip for one in self.addresses if isinstance(one, FixedIpv4))

@@ -15,7 +15,19 @@ from nova0.objects.flavor import Flavor
 from nova0.objects.host import HostState
 from nova0.objects.image import ImageRef
 
-STATE = {"vcpus", "memory_mb", "disk_gb", "traits", "resources", "numa", "address", "metrics", "supported", "arch"}
+STATE = {
+    "vcpus",
+    "memory_mb",
+    "disk_gb",
+    "drivers",
+    "traits",
+    "resources",
+    "numa",
+    "address",
+    "metrics",
+    "supported",
+    "arch",
+}
 STATE |= {"hypervisor_type", "hypervisor_version", "cpu_info"}
 
 

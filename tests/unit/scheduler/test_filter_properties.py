@@ -21,6 +21,7 @@ from nova0.controller.scheduler.filter import Filter
 from nova0.controller.scheduler.hosts.host_columns import HostColumns
 from nova0.controller.scheduler.selection import Trace, Weighing
 from nova0.controller.scheduler.weigher import Weigher
+from nova0.objects.capabilities import Capabilities, Operation
 from nova0.objects.devices import GuestDevices
 from nova0.objects.host import Carries
 from tests.unit.scheduler.made import flavor, host, image, request, taken
@@ -68,6 +69,7 @@ hosts = st.builds(
     metrics=maybe([{}, {"m": 1.0}, {"m": 1.0, "n": 2.0}]),
     numa=maybe([[], [{"cpus": 2, "memory_mb": 4096}] * 2, [{"cpus": 8, "memory_mb": 512}] * 4]),
     arch=maybe(["x86_64", "aarch64"]),
+    drivers=maybe([(), *((Capabilities(vm_mode=mode, operations=tuple(Operation)),) for mode in ("", "other"))]),
 )
 # extra specs, and what they mean in words: values of the host to be compared
 CAPABLE = {
@@ -301,6 +303,10 @@ PROMISES = {
             set(r.devices.requirements()) <= set(h.state.hardware.devices)
             or not (h.state.hardware.devices or h.state.hypervisor_type == "QEMU")
         ),
+    ),
+    "DriverFilter": (
+        "the host reports no drivers, or one for that kind of guest",
+        lambda h, r: all(one.vm_mode != "other" for one in h.state.drivers),
     ),
     "DifferentHostFilter": (
         "none of the servers named is there",

@@ -8,6 +8,7 @@ from nova0.controller.network.physical.needs import Needs
 from nova0.controller.scheduler.class_loader import built_in, load
 from nova0.controller.scheduler.drivers.filter_scheduler import FILTERS
 from nova0.controller.scheduler.filter import Filter
+from nova0.objects.capabilities import Capabilities
 from nova0.objects.devices import BIOS, UEFI, GuestDevices
 from nova0.objects.host import Carries, Hardware
 from tests.unit.scheduler.made import flavor, host, image, request, taken
@@ -43,6 +44,13 @@ TABLE = [
     ("DeviceFilter", host(hypervisor_type="lxc"), WITH_UEFI, True),
     ("DeviceFilter", host(hardware=ONLY_PC), request(properties={"hw_machine_type": "pc"}), True),
     ("DeviceFilter", host(hardware=ONLY_PC), request(properties={"hw_machine_type": "microvm"}), False),
+    ("DriverFilter", host(), WITH_UEFI, True),  # a host of release 0.1.0
+    ("DriverFilter", host(drivers=(Capabilities(),)), request(), True),
+    ("DriverFilter", host(drivers=(Capabilities(),)), WITH_UEFI, False),
+    ("DriverFilter", host(drivers=(Capabilities(vm_mode="exe"),)), request(), False),
+    ("DriverFilter", host(drivers=(Capabilities(),)), request(has_volumes=True), False),
+    ("DriverFilter", host(drivers=(Capabilities(volume_kind="socket"),)), request(has_volumes=True), True),
+    ("DriverFilter", host(drivers=(Capabilities(port_kind="external"),)), ON_LAB, True),
     ("ComputeFilter", host(enabled=False), request(), False),
     ("ComputeFilter", host(alive=False), request(), False),
     ("AvailabilityZoneFilter", host(zone="az1"), request(zone="az1"), True),

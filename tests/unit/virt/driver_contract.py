@@ -186,7 +186,7 @@ class DriverContract:
 
     def test_volumes_are_in_its_definition_and_come_and_go_or_are_refused_as_not_supported(self, driver, tmp_path):
         try:
-            volumes = driver.volumes()
+            volumes = driver.for_server(self.instance()).volumes()
         except NotSupported:
             return
         first, second = (

@@ -33,9 +33,11 @@ def test_a_driver_of_ones_own_loads_by_class_path(tmp_path, monkeypatch):
 
 
 @pytest.mark.covers("S246", "S250")
-@pytest.mark.parametrize("name", ["uml", "xenapi", "hyperv", "nonsense"])
+@pytest.mark.parametrize("name", ["openvz", "nonsense"])
 def test_an_unknown_or_gone_driver_is_refused_with_the_choices(tmp_path, name):
-    with pytest.raises(DriverError, match=f"lab1: compute_driver={name}: no such driver: use fake, libvirt, package"):
+    with pytest.raises(
+        DriverError, match=rf"lab1: compute_driver={name}: no such driver: use .*fake, .*libvirt, .*package"
+    ):
         load_driver(name, "lab1", "c1", tmp_path)
 
 

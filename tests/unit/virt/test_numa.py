@@ -43,6 +43,7 @@ def placed(*others, **specs):
 
 
 @pytest.mark.covers("S271")
+@pytest.mark.supports("libvirt", "numa")
 def test_the_text_is_the_golden_one_and_libvirts_schema_accepts_it():
     assert placed(**ALL) == (GOLDEN / "numa.xml").read_text()
     if shutil.which("virt-xml-validate") and shutil.which("xmllint"):

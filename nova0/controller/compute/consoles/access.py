@@ -12,7 +12,7 @@ import gevent
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
-from nova0.controller.compute import instances, preconditions
+from nova0.controller.compute import driver_support, instances, preconditions
 from nova0.controller.compute.console import HostDoesNotAnswer
 from nova0.controller.compute.consoles import tokens
 from nova0.controller.context import RequestContext
@@ -20,6 +20,7 @@ from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import ApiError, BadRequest, Conflict, NotFound, Unimplemented
 from nova0.controller.services import Services
 from nova0.mesh.errors import MeshError
+from nova0.objects.capabilities import Operation
 from nova0.objects.errors import DriverError, InstanceNotFound, NotRunning, NotSupported, TooManyConsoles
 from nova0.objects.states import ConsoleKind, TaskState
 from nova0.relay import End
@@ -96,6 +97,8 @@ def address(services: Services, uuid: str, context: RequestContext, protocol: st
         raise BadRequest(f"Unavailable console type {wanted}.")
     if protocol != kind:
         raise BadRequest(f"Invalid console type {wanted}: its protocol is {kind}.")
+    operation = Operation.VNC_CONSOLE if kind is ConsoleKind.VNC else Operation.SERIAL_CONSOLE
+    services.store.read(lambda: driver_support.require(row, operation))
     with _asking(row, context.is_admin) as host:
         if kind not in services.guests.console_kinds(host, uuid):
             raise BadRequest(f"Unavailable console type {wanted}: this server was created without one.")

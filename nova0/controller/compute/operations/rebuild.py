@@ -10,7 +10,7 @@ import msgspec
 from msgspec import UNSET, UnsetType, field
 from msgspec.structs import replace
 
-from nova0.controller.compute import block_devices, boot_image, create, devices, server_actions
+from nova0.controller.compute import block_devices, boot_image, create, devices, driver_support, server_actions
 from nova0.controller.compute.expiry import times as expiry
 from nova0.controller.compute.operations.boot import VOLUMES_LOOK_S
 from nova0.controller.compute.operations.replacement import Replacement, ReplacementState
@@ -27,6 +27,7 @@ from nova0.controller.volume import attachments, volumes, work
 from nova0.controller.volume.servers import exports, life, mappings
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
 from nova0.objects import numa
+from nova0.objects.capabilities import Operation
 from nova0.objects.devices import device_path
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Cdrom, GuestCpu, RootVolume, disk_on
@@ -102,6 +103,7 @@ class Rebuild(Replacement[RebuildState]):
         image, flavor = boot_image.ref(body.image_id, context), row.spec.flavor
         if image.properties.get(block_devices.PROPERTY):
             raise BadRequest("imageRef: the image is backed by volume snapshots. Create a new server from it instead.")
+        driver_support.check_same_mode(row, image)
         root = row.spec.root_volume and _root_volume(row, context, image, body.reimage_volume)
         reimages = bool(root and body.reimage_volume)
         create.check_fit(flavor, root or image)
@@ -113,7 +115,9 @@ class Rebuild(Replacement[RebuildState]):
         expiry.check_of_server(metadata, row.metadata)
         quota.metadata_items(row.project_id, len(metadata))
         host = HostRow.one("host", row.host)
-        storage = host.state.get("shared_storage", "") if host and not root else ""
+        driver = driver_support.driver_of(row)
+        may_share = not root and (driver is None or Operation.SHARED_STORAGE in driver.operations)
+        storage = host.state.get("shared_storage", "") if host and may_share else ""
         spec: dict[str, Any] = {
             **({"root_volume": root} if root else {"image": image, "cdrom": Cdrom.for_image(image)}),
             "disk": disk_on(storage, new_disk_id()),

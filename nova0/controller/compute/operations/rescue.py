@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from nova0.controller.compute import block_devices, boot_image, create, devices
+from nova0.controller.compute import block_devices, boot_image, create, devices, driver_support
 from nova0.controller.compute.operations.replacement import Replacement, ReplacementState
 from nova0.controller.compute.operations.staged import new_disk_id
 from nova0.controller.conductor.kinds import Payload, ServerAction, Task, on_a_host
@@ -49,6 +49,7 @@ class Rescue(Replacement[ReplacementState]):
             raise BadRequest(
                 "rescue_image_ref: the image is backed by volume snapshots. Specify an image that contains a disk."
             )
+        driver_support.check_same_mode(row, image)
         most_gb = max(row.spec.flavor.root_gb, ANY_SERVER_GB)
         if image.id != row.image_id and not image.is_iso and boot_image.disk_bytes(image.id) > most_gb << 30:
             raise BadRequest(

@@ -7,6 +7,7 @@ from nova0.controller.scheduler.hosts.host_view import HostView
 from nova0.controller.scheduler.request import Request
 from nova0.controller.scheduler.values.versions import satisfies
 from nova0.objects import architecture as architectures
+from nova0.objects import capabilities
 
 _NAMES = ("img_hv_type", "hw_vm_mode", "img_hv_requested_version")
 
@@ -27,6 +28,12 @@ class ImagePropertiesFilter(Filter):
             and all(want is None or want.lower() == has.lower() for want, has in zip(wanted, offer[1:], strict=True))
             for offer in supported
         )
+
+    def lack(self, host: HostView, request: Request) -> tuple[float, str] | None:
+        mode = capabilities.vm_mode(request.image_properties)
+        if mode == capabilities.VM or any(offer[2] == mode for offer in host.state.supported):
+            return None
+        return 0, f"{host.host} does not run {capabilities.mode_name(mode)}: add a driver to its compute_driver"
 
     def applies(self, request: Request) -> bool:
         return any(self.key(request))

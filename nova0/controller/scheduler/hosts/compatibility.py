@@ -6,7 +6,8 @@ from collections.abc import Iterable
 from functools import lru_cache
 from typing import Any
 
-from nova0.objects.host import HostState
+from nova0.objects.capabilities import Operation, serving, vm_mode
+from nova0.objects.host import Hardware, HostState
 from nova0.objects.instance import GuestCpu, GuestSpec, disk_on
 
 Names = tuple[str, ...]
@@ -42,6 +43,9 @@ def pinned(spec: GuestSpec, host: HostState, hosts: Iterable[HostState]) -> dict
     """What is to be recorded with a server that boots on that host from a new disk. What it has stays, where that host
     can give it."""
     hardware, changes = host.hardware, dict[str, Any]()
+    driver = serving(host.drivers, vm_mode(spec.image_properties))
+    if driver and driver is not host.drivers[0]:  # The hardware and the storage are those of the host's first driver.
+        hardware = Hardware()
     if (machine_type := hardware.machine_type_for(spec, spec.image_properties)) not in ("", spec.machine_type):
         changes["machine_type"] = machine_type
     if hardware.cpu_mode == "baseline" and (spec.cpu is None or hardware.lacks(spec.cpu)):
@@ -50,7 +54,8 @@ def pinned(spec: GuestSpec, host: HostState, hosts: Iterable[HostState]) -> dict
         changes["cpu"] = hardware.emulated_cpu
     if not spec.machine_type and (devices := spec.devices.on_host(hardware.devices)) != spec.devices:
         changes["devices"] = devices
-    if (disk := disk_on(host.shared_storage, spec.disk)) != spec.disk and not spec.root_volume:
+    storage = host.shared_storage if driver is None or Operation.SHARED_STORAGE in driver.operations else ""
+    if (disk := disk_on(storage, spec.disk)) != spec.disk and not spec.root_volume:
         changes["disk"] = disk
     return changes
 

@@ -58,6 +58,7 @@ from nova0.host.virt.libvirt.events import Events
 from nova0.host.virt.libvirt.library import libvirt
 from nova0.host.virt.libvirt.migration.peer_to_peer import PeerToPeer
 from nova0.objects.backup import Bitmaps
+from nova0.objects.capabilities import SOCKET, Capabilities, Operation
 from nova0.objects.devices import FirmwareState
 from nova0.objects.diagnostics import Diagnostics, GuestCounters
 from nova0.objects.errors import DriverError, ImageUnusable, InstanceNotFound, NoSpace
@@ -104,6 +105,9 @@ class LibvirtDriver(Driver):
 
     name: ClassVar[str] = "libvirt"
     formats: ClassVar[tuple[str, ...]] = (*Driver.formats, "iso")
+    capabilities: ClassVar[Capabilities] = Capabilities(
+        volume_kind=SOCKET, operations=tuple(one for one in Operation if one is not Operation.PCI_PASSTHROUGH)
+    )
     packages: ClassVar[dict[str, str]] = {
         f"qemu-system-{platform.machine()}": kvm_probe.EMULATOR_PACKAGE,
         "qemu-img": "qemu-utils",

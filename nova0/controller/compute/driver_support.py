@@ -1,0 +1,71 @@
+"""Refuses an action that the driver of a server cannot do, before anything changes. Call these in a transaction."""
+
+from __future__ import annotations
+
+import msgspec
+
+from nova0.controller.db.compute_tables import HostRow, InstanceRow
+from nova0.controller.errors import BadRequest, Unimplemented
+from nova0.controller.hosts import host_records
+from nova0.objects.capabilities import NO_VOLUMES, Capabilities, Operation, mode_name, serving, vm_mode
+from nova0.objects.image import ImageRef
+
+_BY_KIND = {
+    "attach_interface": Operation.ATTACH_INTERFACE,
+    "backup": Operation.SNAPSHOT,
+    "change_cdrom": Operation.CHANGE_CD,
+    "change_password": Operation.SET_PASSWORD,
+    "evacuate": Operation.EVACUATE,
+    "live_migrate": Operation.LIVE_MIGRATION,
+    "migrate": Operation.COLD_MIGRATION,
+    "pause": Operation.PAUSE,
+    "rebuild": Operation.REBUILD,
+    "rescue": Operation.RESCUE,
+    "resize": Operation.RESIZE,
+    "shelve": Operation.SHELVE,
+    "snapshot": Operation.SNAPSHOT,
+    "suspend": Operation.SUSPEND,
+    "trigger_crash_dump": Operation.CRASH_DUMP,
+}
+
+
+def driver_of(row: InstanceRow) -> Capabilities | None:
+    """Return the driver of a server. Return None if it has no host, or if the host reports no capabilities."""
+    return serving(_drivers_of_host(row), vm_mode(row.spec.image_properties))
+
+
+def _drivers_of_host(row: InstanceRow) -> tuple[Capabilities, ...]:
+    reported = host_records.reported("drivers", HostRow.host == row.host).get(row.host, ()) if row.host else ()
+    try:
+        return msgspec.convert(reported, tuple[Capabilities, ...])
+    except msgspec.ValidationError:  # The scheduler logs an unreadable report.
+        return ()
+
+
+def require(row: InstanceRow, operation: Operation) -> None:
+    """Raise Unimplemented if the server's driver lacks the operation."""
+    if (driver := driver_of(row)) and operation not in driver.operations:
+        raise _refusal(row, driver, operation.label)
+
+
+def require_for(row: InstanceRow, kind: str) -> None:
+    """Raise Unimplemented if the server's driver cannot run an operation of this kind."""
+    if kind == "attach_volume":
+        if (driver := driver_of(row)) and driver.volume_kind == NO_VOLUMES:
+            raise _refusal(row, driver, "volumes")
+    elif kind in _BY_KIND and not (_BY_KIND[kind] is Operation.SNAPSHOT and row.spec.root_volume):
+        require(row, _BY_KIND[kind])
+
+
+def check_same_mode(row: InstanceRow, image: ImageRef) -> None:
+    """Raise BadRequest if the image is for another kind of guest, because a server keeps its driver."""
+    has, wanted = vm_mode(row.spec.image_properties), vm_mode(image.properties)
+    if has != wanted and (driver := driver_of(row)) and driver != serving(_drivers_of_host(row), wanted):
+        raise BadRequest(
+            f"Image {image.id} is for {mode_name(wanted)}, but the server's {driver.driver} driver runs "
+            f"{mode_name(has)}. Create a new server from the image instead."
+        )
+
+
+def _refusal(row: InstanceRow, driver: Capabilities, what: str) -> Unimplemented:
+    return Unimplemented(f"Instance {row.uuid} cannot do that: {driver.refusal(what)}.")

@@ -1,0 +1,35 @@
+"""Keeps the hosts that have a driver for the server's image, disks, networks and features."""
+
+from __future__ import annotations
+
+from nova0.controller.scheduler.filter import Filter
+from nova0.controller.scheduler.hosts.host_view import HostView
+from nova0.controller.scheduler.request import Request
+from nova0.objects.capabilities import EXTERNAL, NO_VOLUMES, mode_name, serving
+
+
+class DriverFilter(Filter):
+    run_on_rebuild = True
+
+    def key(self, request: Request) -> tuple[object, ...]:
+        return request.driver_needs, "vxlan" in request.needs.kernel
+
+    def host_passes(self, host: HostView, request: Request) -> bool:
+        return not self.lack(host, request)[1]
+
+    def lack(self, host: HostView, request: Request) -> tuple[float, str]:
+        """Return the reason, ranking a host with the right kind of driver above one without."""
+        if not host.state.drivers:  # Release 0.1.0 reports no capabilities.
+            return 0, ""
+        needs = request.driver_needs
+        if (driver := serving(host.state.drivers, needs.vm_mode)) is None:
+            return 0, f"{host.host} does not run {mode_name(needs.vm_mode)}: add a driver to its compute_driver"
+        missing = [one.label for one in needs.operations if one not in driver.operations]
+        # A driver that is offered every image may not read it at all, so its host checks the format.
+        if needs.disk_format and needs.disk_format not in driver.formats and driver.vm_mode:
+            missing.append(f"{needs.disk_format} images (convert the image to {' or '.join(driver.formats)})")
+        if needs.volumes and driver.volume_kind == NO_VOLUMES:
+            missing.append("volumes")
+        if driver.port_kind == EXTERNAL and "vxlan" in request.needs.kernel:
+            missing.append("tenant networks (use a provider network)")
+        return 1 / (1 + len(missing)), f"{host.host}: {driver.refusal(', '.join(missing))}" if missing else ""

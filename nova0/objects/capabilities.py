@@ -1,0 +1,119 @@
+"""What a virt driver can do. Hosts report it, and the scheduler and the API read it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from enum import StrEnum
+from typing import Annotated
+
+import msgspec
+from msgspec import Meta
+
+from nova0.objects import numa
+from nova0.objects.devices import GuestDevices
+from nova0.objects.fields import Word
+from nova0.objects.instance import GuestSpec
+
+MAX_DRIVERS = 8  # On one host.
+VM, CONTAINER, UML = "hvm", "exe", "uml"  # These are the values of the image property hw_vm_mode.
+TAP, VETH, EXTERNAL = "tap", "veth", "external"  # An external port has no device on the agent's machine.
+SOCKET, NO_VOLUMES = "socket", "none"
+# Nova accepts these former names of the modes.
+_MODE_ALIASES = {"hv": VM, "baremetal": VM, "pv": "xen"}
+_MODE_NAMES = {VM: "virtual machines", CONTAINER: "containers", UML: "User-Mode Linux guests"}
+
+
+class Operation(StrEnum):
+    """An optional action or feature. Every driver can create, start, stop, reboot and delete a server."""
+
+    PAUSE = "pause"
+    SUSPEND = "suspend"
+    REBUILD = "rebuild"
+    SNAPSHOT = "snapshot"
+    BACKUP = "backup"
+    SHELVE = "shelve"
+    RESIZE = "resize"
+    COLD_MIGRATION = "cold_migration"
+    LIVE_MIGRATION = "live_migration"
+    EVACUATE = "evacuate"
+    RESCUE = "rescue"
+    ATTACH_INTERFACE = "attach_interface"
+    CHANGE_CD = "change_cd"
+    SET_PASSWORD = "set_password"  # noqa: S105
+    CRASH_DUMP = "crash_dump"
+    DIAGNOSTICS = "diagnostics"
+    CONSOLE_LOG = "console_log"
+    SERIAL_CONSOLE = "serial_console"
+    VNC_CONSOLE = "vnc_console"
+    CONFIG_DRIVE = "config_drive"
+    SWAP_AND_EPHEMERAL_DISKS = "swap_and_ephemeral_disks"
+    DIRECT_KERNEL_BOOT = "direct_kernel_boot"
+    FIRMWARE_AND_DEVICE_MODELS = "firmware_and_device_models"
+    NUMA = "numa"
+    SHARED_STORAGE = "shared_storage"
+    PCI_PASSTHROUGH = "pci_passthrough"
+
+    @property
+    def label(self) -> str:
+        """Return the name as messages and the manual print it."""
+        return " ".join(word.upper() if word in ("cd", "vnc", "numa", "pci") else word for word in self.split("_"))
+
+
+class Capabilities(msgspec.Struct, frozen=True, kw_only=True):
+    """The declaration of one driver. The host adds `driver` and `formats` from the driver's class.
+
+    The fields are plain strings, so that a controller can read the report of a newer host.
+    """
+
+    driver: Word = ""
+    formats: Annotated[tuple[Word, ...], Meta(max_length=32)] = ()
+    vm_mode: Word = VM  # If it is empty, the driver is offered every image.
+    port_kind: Word = TAP
+    volume_kind: Word = NO_VOLUMES
+    operations: Annotated[tuple[Word, ...], Meta(max_length=256)] = ()
+
+    def traits(self) -> set[str]:
+        """Return the standard Placement traits that follow from the declaration."""
+        traits = {f"COMPUTE_IMAGE_TYPE_{name.upper()}" for name in self.formats if name in _FORMATS_WITH_TRAITS}
+        traits.update(trait for operation in self.operations for trait in _TRAITS.get(operation, ()))
+        return traits | set(_VOLUME_TRAITS if self.volume_kind != NO_VOLUMES else ())
+
+    def refusal(self, what: str) -> str:
+        return f"the {self.driver} driver does not support {what}"
+
+
+_FORMATS_WITH_TRAITS = ("ami", "iso", "ploop", "qcow2", "raw", "vdi", "vhd", "vhdx", "vmdk")
+_VOLUME_TRAITS = ("COMPUTE_VOLUME_ATTACH", "COMPUTE_VOLUME_ATTACH_WITH_TAG", "COMPUTE_VOLUME_EXTEND")
+_TRAITS: dict[str, tuple[str, ...]] = {
+    Operation.ATTACH_INTERFACE: ("COMPUTE_NET_ATTACH_INTERFACE", "COMPUTE_NET_ATTACH_INTERFACE_WITH_TAG"),
+    Operation.DIRECT_KERNEL_BOOT: ("COMPUTE_IMAGE_TYPE_AKI", "COMPUTE_IMAGE_TYPE_ARI"),
+}
+
+
+def vm_mode(properties: dict[str, str]) -> str:
+    """Return the kind of guest that an image with these properties is for."""
+    mode = properties.get("hw_vm_mode", "").strip().lower() or VM
+    return _MODE_ALIASES.get(mode, mode)
+
+
+def mode_name(mode: str) -> str:
+    return _MODE_NAMES.get(mode, f"images with hw_vm_mode={mode:.80}")
+
+
+def serving(drivers: Iterable[Capabilities], mode: str) -> Capabilities | None:
+    """Return the one of a host's drivers that runs this kind of guest."""
+    by_mode = {one.vm_mode: one for one in drivers}
+    return by_mode.get(mode) or by_mode.get("")
+
+
+def required(spec: GuestSpec) -> tuple[Operation, ...]:
+    """Return the features without which a driver cannot define this server."""
+    used = {
+        Operation.CONFIG_DRIVE: spec.config_drive,
+        Operation.SWAP_AND_EPHEMERAL_DISKS: spec.blank_disks,
+        Operation.DIRECT_KERNEL_BOOT: spec.origin.kernel or spec.origin.ramdisk,
+        Operation.FIRMWARE_AND_DEVICE_MODELS: spec.devices != GuestDevices(),
+        Operation.NUMA: numa.wanted(spec.flavor, spec.image_properties).cells,
+        Operation.PCI_PASSTHROUGH: spec.flavor.extra_specs.get("pci_passthrough:alias"),
+    }
+    return tuple(operation for operation, is_used in used.items() if is_used)
