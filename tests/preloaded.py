@@ -71,7 +71,8 @@ class Forked:
         self.send_signal(signal.SIGKILL)
 
     def _receive(self, timeout):
-        if self.returncode is None and select.select([self._connection], [], [], timeout)[0]:
+        is_readable = self.returncode is None and select.select([self._connection], [], [], timeout)[0]
+        if is_readable and self.returncode is None:  # Another greenlet may have read it during select.
             self.returncode = int(self._connection.recv(32))
             self._connection.close()
         return self.returncode
