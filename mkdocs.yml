@@ -59,6 +59,8 @@ nav:
       - how-to/aws.md
       - how-to/certificates.md
       - how-to/testing.md
+      - how-to/containers.md
+      - how-to/user-mode-linux.md
       - how-to/write-a-driver.md
   - Reference:
       - reference/commands.md

@@ -91,6 +91,8 @@ setup(
         "nova0.drivers": [
             "libvirt=nova0.host.virt.libvirt.driver:LibvirtDriver",
             "fake=nova0.host.virt.fake:FakeDriver",
+            "lxc=nova0.host.virt.lxc.driver:LxcDriver",
+            "uml=nova0.host.virt.uml.driver:UmlDriver",
         ],
     },
 )

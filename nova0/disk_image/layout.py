@@ -26,6 +26,8 @@ HEAD_BYTES = 64 * 1024  # enough to know any format by
 MOST_MEMORY_BYTES = 512 * 1024**2
 MOST_CPU_S = 60
 
+ROOT_TAR = "root-tar"  # This is the root file system of a container, as a tar archive.
+
 _QCOW2 = b"QFI\xfb"
 _ISO_MARK, _ISO_AT = b"CD001", 0x8001
 _MARKS = (
@@ -80,6 +82,10 @@ def look(file: int, declared: str) -> int | None:
     if not size:
         raise BadFormat("the image is empty")
     head = os.pread(file, HEAD_BYTES, 0)
+    if declared == ROOT_TAR:
+        if packed(head) not in ("tar", "gzip", "xz"):
+            raise BadFormat(f"the image is declared {ROOT_TAR} but is not a tar archive, plain or with gzip or xz")
+        return None
     found = detect(head)
     if declared == "qcow2":
         if found != "qcow2":

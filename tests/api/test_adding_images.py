@@ -13,6 +13,7 @@ import signal
 import ssl
 import subprocess
 import sys
+import tarfile
 import threading
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
@@ -182,6 +183,16 @@ def test_packed_files_are_unpacked(add, mirror):
     (folder / "two.img.gz").write_bytes(gzip.compress(DISK))
     image = add(folder / "two.img.gz")
     assert (image["name"], image["disk_format"], image["size"]) == ("two", "qcow2", len(DISK))
+
+
+@pytest.mark.parametrize(("packing", "prefix"), [("", ""), ("gz", "./"), ("xz", "./")])
+def test_a_root_file_system_becomes_an_image_for_containers(add, tmp_path, packing, prefix):
+    path = tmp_path / f"root{packing}.tar.{packing}".rstrip(".")
+    with tarfile.open(path, f"w:{packing}") as archive:
+        for name in ("etc/passwd", "sbin/init"):
+            archive.addfile(tarfile.TarInfo(prefix + name))
+    image = add(path)
+    assert (image["name"], image["disk_format"], image["status"]) == (f"root{packing}", "root-tar", "active")
 
 
 def test_what_hosts_cannot_boot_is_named_before_the_cloud_hears_of_it(cloud, add, mirror):

@@ -13,6 +13,7 @@ from pathlib import Path  # noqa: E402
 import pytest  # noqa: E402
 
 from nova0.host.image import tiny  # noqa: E402
+from nova0.host.image.tiny import root_filesystem  # noqa: E402
 from nova0.host.image.tiny.build import recipe  # noqa: E402
 from tests.vm.hosts import Host, Switch  # noqa: E402
 from tests.vm.networks import NetworkDrivers  # noqa: E402
@@ -51,6 +52,17 @@ def cloud(two_hosts: tuple[Host, Host]) -> Iterator[NetworkDrivers]:
     made = NetworkDrivers(two_hosts)
     yield made
     made.close()
+
+
+@pytest.fixture(scope="session")
+def root_filesystems() -> dict[str, Path]:
+    """Return the tiny images for containers and for User-Mode Linux, by hw_vm_mode."""
+    place = KEPT / f"tiny-roots-{recipe()}"
+    place.mkdir(parents=True, exist_ok=True)
+    files = {"exe": place / "tiny.tar", "uml": place / "tiny.ext4"}
+    with open(place / "lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        return {mode: path if path.exists() else root_filesystem.build(place, mode) for mode, path in files.items()}
 
 
 @pytest.fixture(scope="session")

@@ -36,3 +36,13 @@ def test_the_demo_runs_a_cloud_that_survives_a_reboot(firewall):
     before = "scripts/demo --prepare" + " && apt-get install -qy ufw" * (firewall == "ufw")
     words = ["--vm", "--before", before, "tests/vm/debian13.sh", "demo", firewall]
     assert subprocess.run([FRESH, *words], check=False).returncode == 0
+
+
+def test_containers_are_limited_and_isolated():
+    before = (
+        "apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends python3-venv "
+        "lxc e2fsprogs mmdebstrap nftables conntrack openssh-client && python3 -m venv /opt/nova0 && "
+        "/opt/nova0/bin/pip install -q . && ln -s /opt/nova0/bin/nova0 /usr/local/bin/ && "
+        "nova0 image build tiny --container --output /srv && nova0 image build debian --container --output /srv"
+    )
+    assert subprocess.run([FRESH, "--vm", "--before", before, "tests/vm/containers13.sh"], check=False).returncode == 0

@@ -96,13 +96,17 @@ class Lab:
 
     def _run(self, name: str, words: tuple[str, ...], timeout_s: float, said: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
-            ["ip", "netns", "exec", self.hosts[name].namespace, str(NOVA0), *words],
+            [*self.enter(self.hosts[name]), str(NOVA0), *words],
             env=self.environment(name),
             input=said,
             capture_output=True,
             text=True,
             timeout=timeout_s,
         )
+
+    def enter(self, host: Host) -> list[str]:
+        """Return the command that runs a program on a host."""
+        return ["ip", "netns", "exec", host.namespace]
 
     def agents(self, name: str) -> dict[str, str]:
         """node -> status, as seen from one host."""

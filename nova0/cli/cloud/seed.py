@@ -14,6 +14,7 @@ from typing import Any
 from nova0.cli.cloud import networks, ssh_key
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
+from nova0.cli.output import Progress
 from nova0.system import free_range
 
 IMAGE, NETWORK, KEY = "tiny", "private", "nova0"
@@ -52,6 +53,14 @@ def image(admin: Cloud, folder: Path, fake: bool, say: Say, *, as_is: bool = Fal
     disk = manifest["disk"]
     properties.update(min_ram=manifest.get("min_ram_mb", 0), min_disk=manifest.get("min_disk_gb", 0))
     upload(admin, IMAGE, disk["disk_format"], disk["container_format"], folder / disk["file"], properties)
+
+
+def root_filesystem(admin: Cloud, vm_mode: str, progress: Progress) -> None:
+    """Add `tiny` as an image for containers or User-Mode Linux, unless it exists. Raise Failure."""
+    from nova0.cli.servers import built_images
+
+    if not any(admin.pages("image", "/images", "images", name=IMAGE)):
+        built_images.add(admin, IMAGE, vm_mode, progress, public=True, name=IMAGE)
 
 
 def _built(folder: Path, say: Say) -> dict[str, Any]:

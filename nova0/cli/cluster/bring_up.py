@@ -26,6 +26,7 @@ from nova0.cli.machine import role as roles
 from nova0.cli.machine.person import Person, caller
 from nova0.cli.machine.role import Role
 from nova0.cli.output import Progress
+from nova0.cli.servers import built_images
 from nova0.system import atomic_file
 
 
@@ -204,10 +205,15 @@ def _seed(role: Role, state_path: Path, demo: Cloud, admin_entry: dict[str, Any]
     admin = Cloud(admin_entry, "nova0-admin")
     admin.sign_in()
     try:
-        seed.image(admin, state_path / "build/tiny", role.is_simulated(), lambda line: progress.stage("image", line))
-    except Failure:
-        raise
-    except Exception as error:  # noqa: BLE001 - no network, no apt: the cloud is up all the same
+        if (mode := role.vm_mode()) in built_images.BUILDABLE:
+            seed.root_filesystem(admin, mode, progress)
+        else:
+            seed.image(
+                admin, state_path / "build/tiny", role.is_simulated(), lambda line: progress.stage("image", line)
+            )
+    except Exception as error:  # Without a network or apt, the cloud is up all the same.
+        if isinstance(error, Failure) and not isinstance(error, built_images.BuildFailure):
+            raise
         progress.end()
         print(f"nova0: the cloud works, but the image tiny is missing: {error}. {seed.WITHOUT_TINY}", file=sys.stderr)
         return False

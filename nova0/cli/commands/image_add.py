@@ -3,6 +3,7 @@
 A short name (see `--list`) refers to a distribution's latest cloud image. The image is downloaded from the
 distribution's site, or from the image_mirror option, and verified against the checksums published there. gzip and xz
 files are decompressed. The image is created only if its checksum matches and it is a disk or ISO that hosts can boot.
+A tar archive of a root file system becomes an image for containers.
 If the download_hosts option allows the site, the controller downloads an uncompressed image itself, and continues when
 this command is interrupted. Otherwise, an interrupted run leaves nothing behind.
 
@@ -25,6 +26,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--name", metavar="NAME", help="image name (default: the short name or the file name)")
     parser.add_argument("--sha256", metavar="SUM", help="reject the file unless it has this SHA-256 checksum")
     parser.add_argument("--user", metavar="USER", help="SSH login user of the image (default: root)")
+    parser.add_argument("--uml", action="store_true", help="the file is a raw file system for User-Mode Linux")
     parser.add_argument("--public", action="store_true", help="make the image visible to all projects (admin only)")
     parser.add_argument("--mirror", metavar="URL", help="download from this mirror instead of the distribution's site")
     parser.add_argument(
@@ -61,6 +63,8 @@ def run(args: argparse.Namespace) -> int:
         source = replace(source, name=args.name or source.name)
         if args.user:
             source.properties["os_admin_user"] = args.user
+        if args.uml:
+            source.properties["hw_vm_mode"] = "uml"
         image = adding_images.add(cloud, source, public=args.public, progress=progress)
     finally:
         progress.end()

@@ -4,7 +4,10 @@
 build does not need root. `debian` is a full Debian system with cloud-init, sshd and key-based login as the user debian.
 Its disk grows to the flavor's size. Building it takes a few minutes and requires root and the mmdebstrap package.
 
-Both need Debian's package archive. On other systems, or without a network, build `tiny` on a Debian machine with
+--container builds a root file system for the lxc driver, named tiny-container or debian-container. --uml builds
+tiny-uml for the uml driver.
+
+Both images need Debian's package archive. On other systems, or without a network, build `tiny` on a Debian machine with
 `--output`, copy the directory, and add it with `--from`.
 
 Example:
@@ -30,6 +33,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--arch", choices=["amd64", "arm64"], help="architecture of tiny (default: this machine's)")
     parser.add_argument("--from", dest="source", metavar="FOLDER", help="use a prebuilt tiny image from this directory")
+    kind = parser.add_mutually_exclusive_group()
+    kind.add_argument("--container", action="store_true", help="build the image for containers")
+    kind.add_argument("--uml", action="store_true", help="build the image for User-Mode Linux (tiny only)")
 
 
 def _refuse_over_others(folder: Path) -> None:
@@ -60,6 +66,10 @@ def run(args: argparse.Namespace) -> int:
         raise Failure("--from and --arch arm64 apply only to tiny: use `nova0 image add debian` or a file", code=2)
     if args.source and (args.output or args.arch):
         raise Failure("--from cannot be combined with --output or --arch", code=2)
+    if (args.container or args.uml) and (args.source or args.arch):
+        raise Failure("--container and --uml cannot be combined with --from or --arch", code=2)
+    if args.uml and args.name != "tiny":
+        raise Failure("--uml applies only to tiny", code=2)
     state_path = settings.state_path(args)
     folder = Path(args.output) if args.output else state_path / "build" / args.name
     admin = None
@@ -69,6 +79,9 @@ def run(args: argparse.Namespace) -> int:
         if facts is not None:
             admin = Cloud(clouds.own(state_path, facts["api_url"], "nova0-admin"), "nova0-admin")
             admin.sign_in()
+    if args.container or args.uml:
+        _root_filesystem(args, folder, admin)
+        return 0
     try:
         (_tiny if args.name == "tiny" else _debian)(args, folder, admin)
     except CannotBuild as error:
@@ -98,6 +111,32 @@ def _tiny(args: argparse.Namespace, folder: Path, admin: "Cloud | None") -> None
     if admin is not None:
         seed.image(admin, folder, False, _say, as_is=True)
         print("the image `tiny` is available")
+
+
+def _root_filesystem(args: argparse.Namespace, folder: Path, admin: "Cloud | None") -> None:
+    import shlex
+
+    from nova0.cli.failure import Failure
+    from nova0.cli.output import Progress
+    from nova0.cli.servers import built_images
+    from nova0.objects.capabilities import CONTAINER, UML
+
+    mode = CONTAINER if args.container else UML
+    name = built_images.name_of(args.name, mode)
+    if admin is None:
+        if args.output and (existing := folder / f"{args.name}.{'tar' if args.container else 'ext4'}").exists():
+            raise Failure(f"{existing} already exists: choose another directory")
+        made, properties, _ = built_images.build(args.name, mode, folder, _say)
+        user = f" --user {properties['os_admin_user']}" if "os_admin_user" in properties else ""
+        command = f"nova0 image add {shlex.quote(str(made))} --name {name}{user}{' --uml' * args.uml}"
+        print(f"{made}: upload it with `{command}`")
+        return
+    progress = Progress()
+    try:
+        built_images.add(admin, args.name, mode, progress, public=True)
+    finally:
+        progress.end()
+    print(f"added the image `{name}`: nova0 launch {name} NAME, then nova0 ssh NAME")
 
 
 def _debian(args: argparse.Namespace, folder: Path, admin: "Cloud | None") -> None:

@@ -6,6 +6,9 @@ prompt, or the tiny image's ready line. IMAGE is optional if only one image exis
 If IMAGE names a distribution that the cloud lacks (see `nova0 image add --list`), the command downloads it first. It
 also creates an SSH key on this machine and uploads it, if necessary.
 
+--container starts a system container from the image IMAGE-container. If tiny-container or debian-container is missing,
+the command builds it first, as `nova0 image build --container` does. A host must have the lxc driver.
+
 --cpus, --memory and --disk select a flavor of that size, or create a private one. The defaults are the network
 `private` and the smallest flavor with enough memory and disk for the image. If a suitable flavor exists, an ISO gets
 2 GiB of memory and 10 GiB of disk, and any other image of 32 MiB or more gets at least 512 MiB of memory and spare disk
@@ -41,6 +44,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
         "image", nargs="?", metavar="IMAGE", help="image name or ID (optional if only one image exists)"
     )
     parser.add_argument("name", nargs="?", metavar="NAME", help="name of the new server (default: generated)")
+    parser.add_argument("--container", action="store_true", help="start a container instead of a virtual machine")
     parser.add_argument("--flavor", metavar="FLAVOR", help="flavor (default: the smallest that fits the image)")
     sizes.configure(parser)
     parser.add_argument("--network", metavar="NETWORK", help="network, or none for no network (default: private)")

@@ -6,11 +6,15 @@ import json
 import os
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from nova0 import log
 from nova0.cli.failure import Failure
 from nova0.cli.machine import state
 from nova0.system import atomic_file, paths
+
+if TYPE_CHECKING:
+    from nova0.host.virt.driver import Driver
 
 _PUBLIC_API = {
     "NOVA0_PUBLIC_ADDRESS",
@@ -53,14 +57,23 @@ class Role:
 
     def is_simulated(self) -> bool:
         """Whether servers are pretended, as this machine's driver says; a controller alone may lack that driver."""
+        return (driver := self._driver()) is not None and driver.simulated
+
+    def vm_mode(self) -> str:
+        """Return the kind of guest that this machine's first driver runs, or "" if that is not known."""
+        from nova0.host.virt import capabilities
+
+        return capabilities.of(driver).vm_mode if (driver := self._driver()) else ""
+
+    def _driver(self) -> type[Driver] | None:
         from nova0.config import CONF
         from nova0.host.virt import driver_loader
         from nova0.objects.errors import DriverError
 
         try:
-            return driver_loader.find(self.environment.get("NOVA0_COMPUTE_DRIVER", CONF.compute_driver), "").simulated
+            return driver_loader.find(self.environment.get("NOVA0_COMPUTE_DRIVER", CONF.compute_driver), "")
         except DriverError:
-            return False
+            return None
 
 
 def path_of(state_path: Path) -> Path:

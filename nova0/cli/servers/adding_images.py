@@ -14,12 +14,14 @@ import lzma
 import os
 import re
 import signal
+import tarfile
 import tempfile
 import uuid
 import zlib
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass, field
+from itertools import islice
 from pathlib import Path
 from typing import Any, BinaryIO
 from urllib.parse import unquote, urlsplit
@@ -37,12 +39,13 @@ from nova0.disk_image import inspection, layout
 from nova0.objects.architecture import X86_64
 
 BLOCK = 1 << 20
+MAX_MEMBERS_READ = 500_000
 MOST_UNPACKED_BYTES = 64 << 30
 MOST_UNPACKER_BYTES = 256 << 20  # of memory; what `xz -9` made takes 65 MiB
 MOST_TEXT_BYTES = distributions.MAX_TEXT_BYTES
 SPARE_BYTES = 256 << 20  # left free where it is fetched to: the cloud's own store may lie there
 TIMEOUT_S = (10, 60)  # connect, read
-_SUFFIXES = re.compile(r"(\.(qcow2|img|raw|iso|xz|gz))+\Z", re.IGNORECASE)
+_SUFFIXES = re.compile(r"(\.(qcow2|img|raw|iso|ext4|tar|xz|gz))+\Z", re.IGNORECASE)
 _ZEROES = bytes(BLOCK)
 
 
@@ -112,7 +115,7 @@ def _controller_may_download(cloud: Cloud, source: Source) -> bool:
     if not source.is_remote:
         return False
     url = urlsplit(source.place)
-    if "@" in url.netloc or url.path.lower().endswith((".gz", ".xz")):
+    if "@" in url.netloc or url.path.lower().endswith((".gz", ".xz", ".tar")):
         return False
     try:
         return "web-download" in cloud.get("image", "/info/import")["import-methods"]["value"]
@@ -199,10 +202,14 @@ def _opened(source: Source, progress: Progress) -> Iterator[BinaryIO]:
         yield file
 
 
+def scratch_directory() -> str | None:
+    """Return the directory for large temporary files, or None for the default. /tmp may be in memory."""
+    return None if os.environ.get("TMPDIR") or not os.access("/var/tmp", os.W_OK) else "/var/tmp"  # noqa: S108
+
+
 def _nameless() -> Any:
-    """A file that is gone with this process. /tmp may be memory, so it is asked for last."""
-    place = None if os.environ.get("TMPDIR") or not os.access("/var/tmp", os.W_OK) else "/var/tmp"  # noqa: S108
-    return tempfile.TemporaryFile(dir=place)
+    """Return a file that disappears with this process."""
+    return tempfile.TemporaryFile(dir=scratch_directory())
 
 
 class _Checksum:
@@ -356,10 +363,14 @@ def _from_xz(file: BinaryIO) -> Iterator[bytes]:
 
 
 def _look(file: BinaryIO, source: Source) -> tuple[str, int]:
-    """Its format (raw, qcow2, iso) and the bytes of disk a guest sees. Raises Failure for what hosts cannot boot."""
+    """Return the image's format and the disk space that it needs. Raise Failure if no host could boot it."""
     file.seek(0)
     head = file.read(layout.HEAD_BYTES)
     size = os.fstat(file.fileno()).st_size
+    if layout.packed(head) == "tar":
+        if not _has_root_directories(file):
+            raise Failure(f"{source.place} is a tar archive, but not a root file system: unpack the disk image from it")
+        return layout.ROOT_TAR, size
     found = layout.detect(head)
     if size and found == "raw" and not layout.packed(head) and (size % 512 or b"\0" not in head[:512]):
         raise Failure(f"{source.place} is not a disk image: it begins with {head[:24]!r}")
@@ -369,6 +380,18 @@ def _look(file: BinaryIO, source: Source) -> tuple[str, int]:
     except layout.BadFormat as error:
         raise Failure(f"{source.place}: {error}") from error
     return disk_format, virtual_size or size
+
+
+def _has_root_directories(file: BinaryIO) -> bool:
+    """Return whether a tar archive has /etc and a directory of programs."""
+    file.seek(0)
+    seen = set()
+    with suppress(tarfile.TarError), tarfile.open(fileobj=file, mode="r:") as archive:
+        for member in islice(archive, MAX_MEMBERS_READ):
+            seen.add(member.name.removeprefix("./").partition("/")[0])
+            if "etc" in seen and seen & {"bin", "sbin", "usr"}:
+                return True
+    return False
 
 
 class _Body:

@@ -20,8 +20,10 @@ from nova0.cli.cloud import seed
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
-from nova0.cli.servers import host_view, login_key, servers, short_names, sizes, user_data
+from nova0.cli.servers import built_images, host_view, login_key, servers, short_names, sizes, user_data
 from nova0.controller.compute.expiry.times import EXPIRES_AT
+from nova0.disk_image.layout import ROOT_TAR
+from nova0.objects.capabilities import CONTAINER
 
 STAGE_OF_TASK = {
     None: "scheduling",
@@ -57,9 +59,13 @@ def create(
     """
     given, images = sizes.requested(args), list(cloud.pages("image", "/images", "images"))
     flavors = cloud.get("compute", "/flavors/detail")["flavors"]
-    if _missing_distribution(images, args.image):
-        args.image = args.image.lower()  # A downloaded distribution has a lowercase name.
-    is_missing = _missing_distribution(images, args.image)
+    if is_container := getattr(args, "container", False):
+        images = [one for one in images if one["disk_format"] == ROOT_TAR]
+        is_missing = _select_container_image(images, args)
+    else:
+        if _missing_distribution(images, args.image):
+            args.image = args.image.lower()  # A downloaded distribution has a lowercase name.
+        is_missing = _missing_distribution(images, args.image)
     image = {} if is_missing else choose_image(images, args.image)
     if args.flavor:
         choose_flavor(flavors, image, args.flavor)  # A typo must be reported before a long download.
@@ -82,7 +88,9 @@ def create(
         body["block_device_mapping_v2"] = [kinds | {"uuid": id} for id in volume_ids]
     if args.expires:
         body["metadata"] = {EXPIRES_AT: args.expires}
-    if is_missing:
+    if is_missing and is_container:
+        image = built_images.add(cloud, args.image, CONTAINER, progress or Progress(quiet=True), public=False)
+    elif is_missing:
         image = _download(cloud, args, progress or Progress(quiet=True))
     flavor = _sized_flavor(cloud, flavors, image, given) if given else choose_flavor(flavors, image, args.flavor)
     body |= {"imageRef": image["id"], "flavorRef": flavor["id"]}
@@ -129,6 +137,18 @@ def _missing_distribution(images: list[dict[str, Any]], name: str | None) -> boo
     return bool(
         name and not any(name in (one["id"], one["name"]) for one in images) and short_names.is_distribution(name)
     )
+
+
+def _select_container_image(images: list[dict[str, Any]], args: argparse.Namespace) -> bool:
+    """Replace `args.image` with the name of its container variant, if that exists. Return whether it must be built."""
+    if not args.image and not images:
+        args.image = "tiny"
+    if not args.image or any(args.image in (one["id"], one["name"]) for one in images):
+        return False
+    variant = built_images.name_of(args.image, CONTAINER)
+    if is_present := any(one["name"] == variant for one in images):
+        args.image = variant
+    return not is_present
 
 
 def _download(cloud: Cloud, args: argparse.Namespace, progress: Progress) -> dict[str, Any]:

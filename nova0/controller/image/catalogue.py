@@ -14,7 +14,9 @@ from nova0.controller.db.image_tables import ImageMemberRow, ImageRemovalRow, Im
 from nova0.controller.db.store import Store, Topic, notify
 from nova0.controller.image import storage
 from nova0.controller.image.stores.http import HttpStore
+from nova0.disk_image.layout import ROOT_TAR
 from nova0.objects import fields
+from nova0.objects.capabilities import CONTAINER
 from nova0.objects.image import ImageRef
 from nova0.system.threads import offload
 
@@ -29,6 +31,8 @@ def ref(image_id: str) -> ImageRef | None:
 
 def _ref(row: ImageRow, *, with_parts: bool = True) -> ImageRef:
     properties = {key: str(value) for key, value in row.properties.items() if value is not None}
+    if row.disk_format == ROOT_TAR:
+        properties.setdefault("hw_vm_mode", CONTAINER)
     parts: dict[str, ImageRef] = {}
     for part in ("kernel", "ramdisk") if with_parts else ():
         part_id = properties.get(f"{part}_id")

@@ -14,6 +14,7 @@ from nova0.controller.hosts import zones
 from nova0.controller.volume import attachments, messages, quotas, snapshots, types, work
 from nova0.controller.volume.encryption import keys
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
+from nova0.disk_image.layout import ROOT_TAR
 
 RETAINED = "retained"  # The volume was deleted through EC2, and exists only because its snapshots are stored with it.
 DELETABLE = ("available", "error", "error_restoring", "error_extending", "error_managing", RETAINED)
@@ -106,6 +107,8 @@ def usable_image(image_id: str, size_gb: int, context: RequestContext) -> ImageR
         raise BadRequest(f"Invalid image identifier or unable to access requested image: {image_id}.")
     if image.status != "active":
         raise BadRequest(f"Invalid input received: Image {image_id} is not active.")
+    if image.disk_format == ROOT_TAR:
+        raise BadRequest(f"Invalid input received: Image {image_id} is for containers, and cannot become a volume.")
     needed = max(math.ceil(boot_image.disk_bytes(image_id) / 2**30), image.min_disk)
     if size_gb < needed:
         raise BadRequest(f"Invalid input received: Image {image_id} needs a volume of {needed}GB, not {size_gb}GB.")

@@ -36,6 +36,7 @@ from nova0.host.network.physical import segments
 from nova0.host.network.wireguard import underlay
 from nova0.host.operations.adopt import Adoption
 from nova0.host.operations.running import keep_posted_password
+from nova0.host.virt import capabilities
 from nova0.host.virt.driver_loader import load_driver
 from nova0.host.volumes import records as volume_records
 from nova0.host.volumes.backends import backends
@@ -46,6 +47,7 @@ from nova0.host.volumes.volumes import Volumes
 from nova0.mesh.bus import Bus, Member, Status
 from nova0.mesh.errors import Busy, CallTimeout, Unreachable
 from nova0.mesh.surface import Role, Surface
+from nova0.objects.capabilities import NO_VOLUMES
 from nova0.objects.errors import ControllerUnavailable, DriverError, NetworkError
 from nova0.objects.host import Trouble
 from nova0.rpcapi.conductor import ConductorAPI
@@ -262,12 +264,20 @@ class ComputeHost:
             host=self.host, address=s.address, state_dir=s.state_dir, owner=owner, credentials=credentials
         )
         entries = CONF.volume_backends if s.volume_backends is None else s.volume_backends
+        if list(entries) == ["auto"] and not self._wants_default_pool():
+            entries = []
         drivers = [one.driver(machine) for one in backends(self.host, entries, self.driver.simulated)]
         records = volume_records.Records(s.state_dir, lasting=any(one.name != "fake" for one in drivers))
         self.volumes = Volumes(machine, drivers, records, self.images.fetch, lambda: self.tell(self.resources.report))
         self.volumes.open()
         self.connectors = Connectors(machine)
         self.connectors.open()
+
+    def _wants_default_pool(self) -> bool:
+        """Return False on a host whose guests take no volumes, so that it does not need QEMU's storage programs."""
+        declared = capabilities.of(type(self.driver))
+        takes_none = declared.vm_mode != "" and declared.volume_kind == NO_VOLUMES and not self.driver.simulated
+        return not takes_none or any((self.settings.state_dir / "volume-records").glob("*"))
 
     def _troubles(self) -> list[Trouble]:
         parts = (self.upkeep, self.self_fence, self.exposure, self.volumes)

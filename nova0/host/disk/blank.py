@@ -8,7 +8,7 @@ import tempfile
 from pathlib import Path
 
 from nova0.objects.errors import DriverError, NoSpace
-from nova0.objects.instance import BlankDisk
+from nova0.objects.instance import BlankDisk, Instance
 from nova0.system import atomic_file, programs
 from nova0.system.threads import offload
 
@@ -20,14 +20,25 @@ def make(path: Path, blank: BlankDisk, label: str) -> None:
     # Not in the guest's own folder, where the hypervisor's user could leave a link.
     with tempfile.TemporaryDirectory(prefix=".new-", dir=path.parent.parent) as aside:
         raw, fresh = Path(aside) / "raw", Path(aside) / path.name
-        raw.touch(0o600)
-        os.truncate(raw, blank.size_mb * 1024**2)
-        if blank.is_swap:
-            _run("util-linux", "mkswap", "-L", label, raw)
-        else:
-            _run("e2fsprogs", "mke2fs", "-q", "-F", "-t", blank.guest_format, "-L", label, raw)
+        make_raw(raw, blank, label)
         _run("qemu-utils", "qemu-img", "convert", "-f", "raw", "-O", "qcow2", raw, fresh)
         offload(atomic_file.move, fresh, path)
+
+
+def make_raw(path: Path, blank: BlankDisk, label: str) -> None:
+    """Create or replace a raw file with the disk's empty file system. Raise DriverError, NoSpace or OSError."""
+    path.unlink(missing_ok=True)
+    path.touch(0o600)
+    os.truncate(path, blank.size_mb * 1024**2)
+    if blank.is_swap:
+        _run("util-linux", "mkswap", "-L", label, path)
+    else:
+        _run("e2fsprogs", "mke2fs", "-q", "-F", "-t", blank.guest_format, "-L", label, path)
+
+
+def label_of(instance: Instance, blank: BlankDisk) -> str:
+    """Return the label by which cloud-init finds the disk."""
+    return "swap" if blank.is_swap else f"ephemeral{instance.ephemeral_disks.index(blank)}"
 
 
 def _run(package: str, name: str, *words: str | Path) -> None:

@@ -235,8 +235,10 @@ class Guests:
 
     def plug(self, instance: Instance, port: Port) -> None:
         """Create the kind of device that the server's driver needs for a port. Raise NetworkError."""
-        kind = capabilities.of(type(self.driver.for_server(instance))).port_kind
-        self.networks.plug(port, veth=kind == VETH)
+        self.networks.plug(port, veth=self.uses_veths(instance))
+
+    def uses_veths(self, instance: Instance) -> bool:
+        return capabilities.of(type(self.driver.for_server(instance))).port_kind == VETH
 
     def unplug_others(self, record: Record, instance: Instance) -> None:
         """Before a record names that instance: taps that it would name no more could never be found again."""

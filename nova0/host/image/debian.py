@@ -15,10 +15,13 @@ import struct
 import subprocess
 import tempfile
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 
 from nova0.host.image.tiny.packages import CannotBuild
+from nova0.objects.architecture import canonical
+from nova0.objects.capabilities import CONTAINER
 from nova0.system import atomic_file
 
 USER = "debian"
@@ -27,6 +30,9 @@ PACKAGES = (
     "linux-image-cloud-amd64", "grub-pc-bin", "grub-common", "systemd-sysv", "dbus", "udev", "systemd-resolved",
     "netplan.io", "isc-dhcp-client", "cloud-init", "cloud-guest-utils", "fdisk", "openssh-server", "qemu-guest-agent",
     "sudo", "locales", "iproute2", "iputils-ping", "ca-certificates", "less", "vim-tiny",
+)  # fmt: skip
+_ONLY_FOR_MACHINES = (
+    "linux-image-cloud-amd64", "grub-pc-bin", "grub-common", "udev", "cloud-guest-utils", "fdisk", "qemu-guest-agent",
 )  # fmt: skip
 NEEDED = {"mmdebstrap": "mmdebstrap", "mke2fs": "e2fsprogs", "qemu-img": "qemu-utils", "chroot": "coreutils"}
 FILES = {
@@ -53,17 +59,9 @@ def build(output_dir: Path, progress: Callable[[str], None] = lambda line: None)
     one on another system. Needs root, and 3 GB for a while. Raises CannotBuild with a remedy."""
     if platform.machine() != "x86_64":
         raise CannotBuild("a Debian image can be built only on x86-64: use `nova0 image add debian`")
-    if os.geteuid() != 0:
-        raise CannotBuild("building a Debian image requires root: use sudo")
-    missing = [package for program, package in NEEDED.items() if shutil.which(program) is None]
-    if missing:
-        raise CannotBuild(f"required packages are missing: apt-get install --no-install-recommends {' '.join(missing)}")
-    output_dir.mkdir(parents=True, exist_ok=True)
-    work = Path(tempfile.mkdtemp(prefix=".debian-", dir=output_dir))
-    work.chmod(0o755)  # apt fetches as a user of its own
-    try:
+    with _work_directory(output_dir, NEEDED) as work:
         tree, disk = work / "tree", work / "disk.raw"
-        _packages(tree, progress)
+        _packages(tree, PACKAGES, progress)
         for name, text in FILES.items():
             atomic_file.write(tree / name, text, 0o644, sync=False)
         progress("building the boot loader")
@@ -76,19 +74,51 @@ def build(output_dir: Path, progress: Callable[[str], None] = lambda line: None)
         packed = work / "debian.qcow2"
         _run("qemu-img", "convert", "-c", "-O", "qcow2", str(disk), str(packed))
         packed.replace(output_dir / packed.name)
-    finally:
-        shutil.rmtree(work, ignore_errors=True)
     made = output_dir / "debian.qcow2"
     progress(f"debian image ready: {made.stat().st_size / 1e6:.0f} MB in {output_dir}")
     return made
 
 
-def _packages(tree: Path, progress: Callable[[str], None]) -> None:
+def container_properties() -> dict[str, str]:
+    return PROPERTIES | {"architecture": canonical(platform.machine()), "hw_vm_mode": CONTAINER}
+
+
+def build_container(output_dir: Path, progress: Callable[[str], None] = lambda line: None) -> Path:
+    """Create debian.tar, the root file system of a container, and return it. This needs root. Raise CannotBuild."""
+    with _work_directory(output_dir, {"mmdebstrap": "mmdebstrap"}) as work:
+        tree, archive = work / "tree", work / "debian.tar"
+        _packages(tree, [name for name in PACKAGES if name not in _ONLY_FOR_MACHINES], progress)
+        for name, text in FILES.items():
+            if not name.startswith(("boot/", "etc/fstab")):
+                atomic_file.write(tree / name, text, 0o644, sync=False)
+        progress("creating the archive")
+        _run("tar", "-cf", str(archive), "-C", str(tree), "--numeric-owner", "--xattrs", "--acls", ".")
+        atomic_file.move(archive, output_dir / archive.name)
+    return output_dir / archive.name
+
+
+@contextmanager
+def _work_directory(output_dir: Path, programs: dict[str, str]) -> Iterator[Path]:
+    if os.geteuid() != 0:
+        raise CannotBuild("building a Debian image requires root: use sudo")
+    missing = [package for program, package in programs.items() if shutil.which(program) is None]
+    if missing:
+        raise CannotBuild(f"required packages are missing: apt-get install --no-install-recommends {' '.join(missing)}")
+    output_dir.mkdir(parents=True, exist_ok=True)
+    work = Path(tempfile.mkdtemp(prefix=".debian-", dir=output_dir))
+    work.chmod(0o755)  # apt downloads as a user of its own.
+    try:
+        yield work
+    finally:
+        shutil.rmtree(work, ignore_errors=True)
+
+
+def _packages(tree: Path, packages: Sequence[str], progress: Callable[[str], None]) -> None:
     system = dict(line.split("=", 1) for line in Path("/etc/os-release").read_text().splitlines() if "=" in line)
     release = system.get("VERSION_CODENAME", "").strip('"') if system.get("ID", "").strip('"') == "debian" else ""
-    progress(f"installing Debian {release or 'stable'}: {len(PACKAGES)} packages and their dependencies")
-    command = ["mmdebstrap", "--mode=root", "--variant=minbase", "--architectures=amd64",
-               f"--include={','.join(PACKAGES)}", release or "stable", str(tree)]  # fmt: skip
+    progress(f"installing Debian {release or 'stable'}: {len(packages)} packages and their dependencies")
+    command = ["mmdebstrap", "--mode=root", "--variant=minbase",
+               f"--include={','.join(packages)}", release or "stable", str(tree)]  # fmt: skip
     _run(*command, on_line=lambda line: progress(line[3:]) if line.startswith("I: ") else None)
 
 

@@ -45,6 +45,11 @@ def reboot(guests: Guests, uuid: str, generation: int, hard: bool) -> GuestInfo:
         guests.volumes.connect_missing(record, renew=hard)
         is_off = not hard and state == PowerState.RUNNING and shut_down(guests, uuid, generation, SOFT_REBOOT_S)
         guests.lease.check(uuid)
+        if guests.uses_veths(record.instance):  # A veth pair can disappear with its container.
+            guests.driver.cut_power(uuid)
+            for port in record.instance.ports:
+                guests.plug(record.instance, port)
+            is_off = True
         if is_off:
             guests.driver.start(uuid)
         else:

@@ -49,6 +49,7 @@ def combine(kinds: list[type[Driver]]) -> type[Driver]:
         "kinds": tuple(kinds),
         "name": ",".join(kind.name for kind in kinds),
         "formats": tuple(dict.fromkeys(name for kind in kinds for name in kind.formats)),
+        "capabilities": capabilities.of(kinds[0]),
         "export_format": kinds[0].export_format,
         "network_driver": "linux" if any(kind.network_driver == "linux" for kind in kinds) else "none",
         "packages": {program: package for kind in kinds for program, package in kind.packages.items()},
@@ -82,7 +83,7 @@ class Combined(_Forwarding, Driver):
 
     def __init__(self, host: str, cluster_id: str, state_dir: Path, **addresses: str) -> None:
         super().__init__(host, cluster_id, state_dir, **addresses)
-        self._parts = [compat.construct(kind, host, cluster_id, state_dir, **addresses) for kind in self.kinds]
+        self._parts: list[Driver] = [compat.construct(kind, host, cluster_id, state_dir, **addresses) for kind in self.kinds]
         for part in self._parts:
             part.on_event = lambda event: self.on_event(event)
 

@@ -12,7 +12,7 @@ import platform
 import shutil
 import struct
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -120,30 +120,38 @@ def _modules(tree: Path, version: str) -> Path:
     raise CannotBuild(f"the kernel package of {version} contains no modules")
 
 
-def _ramdisk(tree: Path, modules: Path, arch: str) -> Ramdisk:
+def userland(tree: Path, programs: Iterable[str], serial: str) -> Ramdisk:
+    """Return the files that every variant of the guest has, with these PROGRAMS from the packages in `tree`."""
     guest = Ramdisk()
-    for path in ("proc", "sys", "dev", "run", "mnt", "disk", "var/log", "var/lib", "etc/dropbear", "etc/acpi/PWRF"):
+    for path in ("proc", "sys", "dev", "run", "mnt", "var/log", "var/lib", "etc/dropbear"):
         guest.directory(path)
     guest.directory("root", 0o700)
     guest.directory("tmp", 0o1777)
-    guest.device("dev/console", 5, 1)
-    guest.device("dev/null", 1, 3, 0o666)
-    for target, sources in PROGRAMS.items():
-        source = next((tree / place for place in sources if (tree / place).is_file()), None)
+    for target in programs:
+        source = next((tree / place for place in PROGRAMS[target] if (tree / place).is_file()), None)
         if source is None:
-            raise CannotBuild(f"the packages do not contain {sources[0]}")
+            raise CannotBuild(f"the packages do not contain {PROGRAMS[target][0]}")
         guest.file(target, source.read_bytes(), 0o755)
         _libraries(guest, tree, source)
+    for path, content in _settings(serial).items():
+        guest.file(path, content.encode())
+    for name in ("configure.sh", "dhcp.sh"):
+        guest.file(f"etc/{name}", (GUEST / name).read_bytes(), 0o755)
+    return guest
+
+
+def _ramdisk(tree: Path, modules: Path, arch: str) -> Ramdisk:
+    guest = userland(tree, PROGRAMS, "ttyAMA0" if arch == "arm64" else "ttyS0")
+    guest.directory("disk")
+    guest.device("dev/console", 5, 1)
+    guest.device("dev/null", 1, 3, 0o666)
     guest.link("sbin/mkfs.ext4", "mke2fs")
     for stage, wanted in (("early", drivers.EARLY), ("late", drivers.LATE)):
         order = drivers.load_order(modules, tuple(one for one in wanted if arch == "amd64" or one not in drivers.X86))
         for module in order:
             guest.file(f"lib/modules/{module.name.split('.ko')[0]}.ko", drivers.content(module))
         guest.file(f"lib/modules/{stage}", "".join(f"{module.name.split('.ko')[0]}.ko\n" for module in order).encode())
-    for path, content in _settings("ttyAMA0" if arch == "arm64" else "ttyS0").items():
-        guest.file(path, content.encode())
-    for target, name in (("init", "init.sh"), ("etc/configure.sh", "configure.sh"), ("etc/dhcp.sh", "dhcp.sh")):
-        guest.file(target, (GUEST / name).read_bytes(), 0o755)
+    guest.file("init", (GUEST / "init.sh").read_bytes(), 0o755)
     guest.file("usr/sbin/chpasswd", (GUEST / "chpasswd.sh").read_bytes(), 0o755)
     guest.file("etc/stop.sh", (GUEST / "stop.sh").read_bytes(), 0o755)
     guest.file("etc/acpi/PWRF/00000080", b"#!/bin/sh\nexec /bin/poweroff\n", 0o755)

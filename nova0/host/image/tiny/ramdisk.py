@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import gzip
+import io
+import stat
+import tarfile
 from pathlib import Path
 
 from nova0.system import atomic_file
@@ -49,6 +52,15 @@ class Ramdisk:
         ]
         parts.append(_record(0, "TRAILER!!!", 0, b"", (0, 0)))
         atomic_file.write(path, gzip.compress(b"".join(parts), 9, mtime=0), 0o644)
+
+    def write_tar(self, path: Path) -> None:
+        """Write the files and directories as a tar archive."""
+        with atomic_file.writing(path, 0o644) as file, tarfile.open(fileobj=file, mode="w") as archive:
+            for name, (mode, content, _) in self._entries.items():
+                member = tarfile.TarInfo(name)
+                member.type = {_DIRECTORY: tarfile.DIRTYPE, _FILE: tarfile.REGTYPE}[stat.S_IFMT(mode)]
+                member.mode, member.size = stat.S_IMODE(mode), len(content)
+                archive.addfile(member, io.BytesIO(content))
 
 
 def _record(number: int, name: str, mode: int, content: bytes, device: tuple[int, int]) -> bytes:

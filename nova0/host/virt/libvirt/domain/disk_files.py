@@ -39,7 +39,7 @@ def make(instance: Instance, disks: GuestDisks, owner: Owner) -> None:
             owner.file(path)
     for one in instance.blank_disks:
         if not (path := disks.of(instance, one)).exists():
-            blank.make(path, one, "swap" if one.is_swap else f"ephemeral{instance.ephemeral_disks.index(one)}")
+            blank.make(path, one, blank.label_of(instance, one))
         owner.file(path)
     owner.file(disks.directory / guest_xml.CONSOLE_LOG)
 

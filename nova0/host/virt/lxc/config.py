@@ -1,0 +1,67 @@
+"""Writes the LXC configuration of a container."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from nova0.objects.instance import Instance
+
+IDS = 65536  # Each container has this many user and group IDs.
+# A container's root user must be able to enter LXC's directory, so it cannot be the state directory. It has contents
+# only inside the private mount namespace of each container.
+LXC_PATH = "/run/nova0-lxc"
+CGROUPS = Path("/sys/fs/cgroup")
+CONTROLLERS = ("cpu", "memory", "pids")
+CPU_PERIOD_US = 100_000
+PROCESSES_PER_MB, MAX_PROCESSES = 8, 32768
+# A failing hook makes lxc-start exit instead of rebooting. start.sh then runs again, and reads the current ports.
+_REBOOT_HOOK = """/bin/sh -c 'test "$LXC_TARGET" != reboot || { : > "${LXC_CONFIG_FILE%/*}/reboot"; exit 1; }'"""
+
+
+def missing_controllers(cgroups: Path = CGROUPS) -> list[str]:
+    """Return the cgroup controllers that the limits of a flavor need and that this machine lacks."""
+    if (unified := cgroups / "cgroup.controllers").exists():
+        return [name for name in CONTROLLERS if name not in unified.read_text().split()]
+    return [name for name in CONTROLLERS if not (cgroups / name / "tasks").exists()]
+
+
+def text(instance: Instance, first_id: int, cgroups: Path = CGROUPS) -> str:
+    """Return the configuration. It includes none of the machine's defaults, because those may add a bridge."""
+    settings = [
+        ("uts.name", instance.hostname.partition(".")[0][:63] or instance.domain_name),
+        ("rootfs.path", f"dir:{LXC_PATH}/rootfs"),
+        ("idmap", f"u 0 {first_id} {IDS}"),
+        ("idmap", f"g 0 {first_id} {IDS}"),
+        ("mount.auto", "proc:mixed sys:mixed cgroup:mixed"),
+        ("pty.max", 1024),
+        ("seccomp.profile", "/usr/share/lxc/config/common.seccomp"),
+        ("apparmor.profile", "generated"),
+        ("apparmor.allow_nesting", 1),  # systemd sandboxes its services with mounts that are otherwise denied.
+        ("environment", "product_name=OpenStack Nova"),  # cloud-init selects its data source by this variable.
+        ("hook.version", 1),
+        ("hook.post-stop", _REBOOT_HOOK),
+        *_limits(instance, cgroups),
+    ]
+    return "".join(f"lxc.{name} = {value}\n" for name, value in settings)
+
+
+def _limits(instance: Instance, cgroups: Path) -> list[tuple[str, object]]:
+    memory, quota = instance.flavor.memory_mb << 20, instance.flavor.vcpus * CPU_PERIOD_US
+    processes = min(instance.flavor.memory_mb * PROCESSES_PER_MB, MAX_PROCESSES)
+    if (cgroups / "cgroup.controllers").exists():
+        counts_swap = any(cgroups.glob("*/memory.swap.max"))
+        return [
+            ("cgroup2.memory.max", memory),
+            *([("cgroup2.memory.swap.max", 0)] if counts_swap else []),
+            ("cgroup2.cpu.max", f"{quota} {CPU_PERIOD_US}"),
+            ("cgroup2.pids.max", processes),
+        ]
+    counts_swap = (cgroups / "memory/memory.memsw.limit_in_bytes").exists()
+    return [
+        ("cgroup.relative", 1),
+        ("cgroup.memory.limit_in_bytes", memory),
+        *([("cgroup.memory.memsw.limit_in_bytes", memory)] if counts_swap else []),
+        ("cgroup.cpu.cfs_period_us", CPU_PERIOD_US),
+        ("cgroup.cpu.cfs_quota_us", quota),
+        ("cgroup.pids.max", processes),
+    ]
