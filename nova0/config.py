@@ -120,7 +120,9 @@ class _Environment(_environment.EnvironmentConfigurationSource):
             option_name = opt.dest if self.get_name(group_name, opt.dest) in os.environ else former
         elif self.get_name(group_name, option_name) not in os.environ and group_name in (None, "DEFAULT"):
             option_name = next((old for old, new in ALIASES.items() if new == option_name), option_name)
-        return super().get(group_name, option_name, opt)
+        value, location = super().get(group_name, option_name, opt)
+        # oslo.config would read each character as one value of a repeatable option.
+        return [value] if opt.multi and isinstance(value, str) else value, location
 
 
 def _check_deprecated() -> None:
