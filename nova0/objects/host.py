@@ -36,6 +36,7 @@ from nova0.objects.fields import (
     one_machines,
 )
 from nova0.objects.instance import GuestCpu, GuestSpec
+from nova0.objects.pci import PciDevice
 from nova0.objects.states import PowerState
 from nova0.objects.volume import Pool
 
@@ -186,6 +187,7 @@ class HostState(msgspec.Struct, kw_only=True):
     # (arch, hypervisor type, vm mode)
     supported: Annotated[list[tuple[Word, Word, Word]], Meta(max_length=MOST)] = []
     drivers: Annotated[tuple[Capabilities, ...], Meta(max_length=MAX_DRIVERS)] = ()  # Release 0.1.0 reports none.
+    pci_devices: Annotated[tuple[PciDevice, ...], Meta(max_length=MOST)] = ()
     disk_free_gb: Size = 0
     shared_storage: StorageId = ""  # where it makes root disks; its `disk_gb` is of that
     pools: Annotated[tuple[Pool, ...], Meta(max_length=MOST_POOLS)] = ()  # its `volume_backends`

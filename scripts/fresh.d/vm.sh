@@ -54,11 +54,17 @@ UNIT
     # no_timer_check, it can panic on a busy machine.
     kernel="root=/dev/vda rw console=ttyS0 mitigations=off no_timer_check systemd.default_timeout_start_sec=600"
     kernel="$kernel sysctl.kernel.printk_ratelimit=0" # The rate limit could hide an AppArmor denial.
+    devices=
+    if [ -n "$iommu" ]; then # The two functions of slot 11 share an IOMMU group, like a GPU and its audio function.
+        kernel="$kernel intel_iommu=on iommu=pt"
+        devices="-device intel-iommu,intremap=on,caching-mode=on -device edu,addr=10.0"
+        devices="$devices -device edu,addr=11.0,multifunction=on -device pci-testdev,addr=11.1"
+    fi
     network="unshare --net" nic=user,restrict=on
     if [ -n "$netns" ]; then network="nsenter --net=/run/netns/$netns" nic=tap,ifname=vm0,script=no,downscript=no; fi
     $network unshare --mount --pid --fork --kill-child=KILL --mount-proc="$root/proc" sh -c \
         'mount --rbind /dev "$0/dev" && exec chroot "$0" "$@"' "$root" \
-        qemu-system-x86_64 -accel tcg -cpu max -smp 2 -m 3072 -M q35 -display none -monitor none \
+        qemu-system-x86_64 -accel tcg -cpu max -smp 2 -m 3072 -M q35 -display none -monitor none $devices \
         -nic "$nic,model=virtio-net-pci" -device virtio-rng-pci \
         -drive "file=$files/disk.raw,format=raw,if=virtio,cache=unsafe" \
         -serial "file:$files/console.log" -serial stdio -serial "file:$files/code" \

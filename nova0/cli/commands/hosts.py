@@ -3,26 +3,37 @@
 The command measures the hosts for one second. With --json, it also prints their allocations and volume pools. It
 requires the admin role.
 
+With --pci, it lists the candidates for PCI passthrough instead: GPUs, accelerators, devices that are bound to vfio-pci
+or that match `[pci] device_spec`, and the other members of their IOMMU groups.
+
 Example:
     $ nova0 hosts
     HOST  STATE  CPU          MEMORY           FREE DISK       SERVERS  VOLUMES  ADDRESS
     lab1  up     12 % of 8    5.1 of 15.6 GiB  180 of 234 GiB  3        1        192.168.1.11
+    $ nova0 hosts --pci
+    HOST  ADDRESS       ID         GROUP  ALIAS  STATUS
+    lab1  0000:01:00.0  10de:2204  14     gpu    free
+    lab1  0000:01:00.1  10de:1aef  14     gpu    free
 """
 
 import argparse
+from typing import Any
 
 JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    """The command has no options of its own."""
+    parser.add_argument("--pci", action="store_true", help="list the candidates for PCI passthrough")
 
 
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.operations import moving
     from nova0.cli.output import show_json, show_table
 
-    hosts = moving.administrator(args).get("nova0", "/hosts")["hosts"]
+    hosts = moving.administrator(args).get("nova0", "/hosts", measure="false" if args.pci else "true")["hosts"]
+    if args.pci:
+        _show_pci_devices(hosts, as_json=args.json)
+        return 0
     if args.json:
         show_json(hosts)
         return 0
@@ -46,3 +57,25 @@ def run(args: argparse.Namespace) -> int:
     columns = ["HOST", "STATE", "CPU", "MEMORY", "FREE DISK", "SERVERS", "VOLUMES", "ADDRESS"]
     show_table(columns, rows, empty="no hosts: add one with `nova0 token`", least=["ADDRESS", "VOLUMES"])
     return 0
+
+
+def _show_pci_devices(hosts: list[dict[str, Any]], *, as_json: bool) -> None:
+    from nova0.cli.output import show_json, show_table
+
+    devices = [{"host": host["name"]} | one for host in hosts for one in host.get("pci_devices", ())]
+    if as_json:
+        show_json(devices)
+        return
+    rows = [
+        [
+            one["host"],
+            one["address"],
+            f"{one['vendor_id']}:{one['product_id']}",
+            one["iommu_group"],
+            one["alias"],
+            "; ".join(filter(None, [one["server"] and f"used by {one['server']}", one["problem"]])) or "free",
+        ]
+        for one in devices
+    ]
+    columns = ["HOST", "ADDRESS", "ID", "GROUP", "ALIAS", "STATUS"]
+    show_table(columns, rows, empty="no host reports a candidate for PCI passthrough", below="STATUS")

@@ -7,6 +7,7 @@ import msgspec
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.errors import BadRequest, Unimplemented
 from nova0.controller.hosts import host_records
+from nova0.objects import pci
 from nova0.objects.capabilities import NO_VOLUMES, Capabilities, Operation, mode_name, serving, vm_mode
 from nova0.objects.image import ImageRef
 
@@ -27,6 +28,8 @@ _BY_KIND = {
     "suspend": Operation.SUSPEND,
     "trigger_crash_dump": Operation.CRASH_DUMP,
 }
+# The hypervisor cannot save the state of a passed-through device. Each operation has its alternative.
+_NOT_WITH_PCI_DEVICES = {"live_migrate": "Use a cold migration instead.", "suspend": "Stop or shelve it instead."}
 
 
 def driver_of(row: InstanceRow) -> Capabilities | None:
@@ -42,6 +45,19 @@ def _drivers_of_host(row: InstanceRow) -> tuple[Capabilities, ...]:
         return ()
 
 
+def has_pci_devices(row: InstanceRow) -> bool:
+    """Return whether a server has real PCI devices. An alias that only `custom_resources` counts has none."""
+    aliases = {alias for alias, count in pci.requested(row.spec.flavor).items() if count}
+    if not (aliases and row.host):
+        return False
+    reported = host_records.reported("pci_devices", HostRow.host == row.host).get(row.host, ())
+    try:
+        devices = msgspec.convert(reported, tuple[pci.PciDevice, ...])
+    except msgspec.ValidationError:  # The scheduler logs an unreadable report.
+        return False
+    return any(one.server == row.uuid or one.alias.upper() in aliases for one in devices)
+
+
 def require(row: InstanceRow, operation: Operation) -> None:
     """Raise Unimplemented if the server's driver lacks the operation."""
     if (driver := driver_of(row)) and operation not in driver.operations:
@@ -55,6 +71,11 @@ def require_for(row: InstanceRow, kind: str) -> None:
             raise _refusal(row, driver, "volumes")
     elif kind in _BY_KIND and not (_BY_KIND[kind] is Operation.SNAPSHOT and row.spec.root_volume):
         require(row, _BY_KIND[kind])
+    if kind in _NOT_WITH_PCI_DEVICES and has_pci_devices(row):
+        raise Unimplemented(
+            f"Instance {row.uuid} has a PCI passthrough device, so it does not support {_BY_KIND[kind].label}. "
+            f"{_NOT_WITH_PCI_DEVICES[kind]}"
+        )
 
 
 def check_same_mode(row: InstanceRow, image: ImageRef) -> None:

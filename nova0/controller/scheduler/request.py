@@ -15,6 +15,7 @@ from nova0.controller.scheduler.values.hints import as_list
 from nova0.controller.volume import attachments
 from nova0.objects import capabilities, numa
 from nova0.objects.flavor import Flavor
+from nova0.objects.pci import requested as pci_devices
 from nova0.objects.server_spec import ServerSpec
 
 _MOST = 2**31 - 1  # of anything a flavor asks for
@@ -112,19 +113,6 @@ def taken_by(flavor: Flavor, image_properties: dict[str, str] | None = None, *, 
     custom |= {numa.PCPU: flavor.vcpus} if wanted.dedicated else {}
     custom |= {numa.HUGE_PAGES_MB: flavor.memory_mb} if wanted.huge_pages else {}
     return Taken(**numbers, resources=custom, flavor_id=flavor.flavor_id, image=dict(image_properties or {}))
-
-
-def pci_devices(flavor: Flavor) -> dict[str, int]:
-    """Alias (upper case) -> devices asked for by `pci_passthrough:alias = gpu:1, nic:2`."""
-    found: dict[str, int] = {}
-    for part in flavor.extra_specs.get("pci_passthrough:alias", "").split(","):
-        alias, colon, number = part.strip().upper().rpartition(":")
-        if colon:
-            count = whole(number, most=_MOST)
-            found[alias] = found.get(alias, 0) + (1 if count is None else count)
-        elif number:
-            found[number] = found.get(number, 0) + 1
-    return found
 
 
 def group_of(uuid: str, hints: dict[str, Any]) -> Group | None:

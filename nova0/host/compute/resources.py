@@ -54,7 +54,8 @@ declare(
         cfg.ListOpt(
             "custom_resources",
             default=[],
-            help="Custom resource classes and their amounts, e.g. CUSTOM_GPU:2. Use CUSTOM_PCI_ALIAS for PCI devices.",
+            help="Custom resource classes and their amounts, e.g. CUSTOM_GPU:2. CUSTOM_PCI_ALIAS counts a PCI alias "
+            "without attaching devices; the [pci] options attach them.",
         ),
     ]
 )

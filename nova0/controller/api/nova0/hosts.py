@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import msgspec
+
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute.service import host_load, hosts
@@ -66,6 +68,7 @@ def _view(host: host_load.Host) -> dict[str, Any]:
         "memory_used_mb": load.memory_used_mb if load else None,
         "allocated": {key: host.provider.used[name] for key, name in _CLASSES.items()},
         "allocatable": {key: inventories[name].whole if name in inventories else 0 for key, name in _CLASSES.items()},
+        "pci_devices": [msgspec.structs.asdict(one) for one in state.pci_devices],
         "pools": [
             {
                 "name": one.backend,

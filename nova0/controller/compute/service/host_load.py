@@ -8,6 +8,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from nova0.controller.caller import Caller, service_call
+from nova0.controller.compute.driver_support import has_pci_devices
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.errors import ApiError
 from nova0.controller.hosts import balancing, host_records
@@ -77,11 +78,11 @@ def plan_rebalance(caller: Caller, *, threshold_percent: int = 10) -> Plan:
 
 
 def _movable_servers() -> dict[str, InstanceRow]:
-    """Return the running, idle and unlocked servers. Members of a server group stay where its policy has put them."""
+    """Return the running, idle and unlocked servers, except members of a server group and those with PCI devices."""
     rows = InstanceRow.select().where(
         InstanceRow.deleted_at.is_null(), InstanceRow.vm_state == VmState.ACTIVE, InstanceRow.task_state.is_null()
     )
-    return {row.uuid: row for row in rows if not row.locked_by and not row.spec.hints.get("group")}
+    return {row.uuid: row for row in rows if not (row.locked_by or row.spec.hints.get("group") or has_pci_devices(row))}
 
 
 def _hosts(caller: Caller, *, measure: bool) -> list[Host]:

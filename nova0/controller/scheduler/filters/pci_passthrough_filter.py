@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from nova0.controller.scheduler.filter import Filter
 from nova0.controller.scheduler.hosts.host_view import PCI, HostView
-from nova0.controller.scheduler.request import Request, pci_devices
+from nova0.controller.scheduler.request import Request
+from nova0.objects.pci import requested as pci_devices
 
 
 class PciPassthroughFilter(Filter):

@@ -9,9 +9,10 @@ from typing import Any
 
 from nova0.controller.placement.inventory import Inventory
 from nova0.objects.host import HostState
+from nova0.objects.pci import RESOURCE_PREFIX
 
 STANDARD = {"VCPU": "vcpus", "MEMORY_MB": "memory_mb", "DISK_GB": "disk_gb"}  # resource classes that have columns
-PCI = "CUSTOM_PCI_"  # hosts count devices as a custom resource class, one for each alias
+PCI = RESOURCE_PREFIX  # hosts count devices as a custom resource class, one for each alias
 
 MOVE = "move"  # the purpose of a claim on the host that a server is about to be on, or may go back to
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from nova0.controller.scheduler.hosts.host_view import HostView
-from nova0.controller.scheduler.request import Request, pci_devices
+from nova0.controller.scheduler.request import Request
 from nova0.controller.scheduler.weigher import Weigher
+from nova0.objects.pci import requested as pci_devices
 
 if TYPE_CHECKING:
     from nova0.controller.scheduler.hosts.host_columns import HostColumns

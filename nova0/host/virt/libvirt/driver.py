@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
-from nova0.drivers.findings import Finding, Look
+from nova0.drivers.findings import Finding, Look, refusal
 from nova0.host.disk import copies, file_server, ownership
 from nova0.host.disk.ownership import Owner
 from nova0.host.image import cache
@@ -35,7 +35,7 @@ from nova0.host.virt.libvirt import (
     tap_grip,
     uefi,
 )
-from nova0.host.virt.libvirt.checks import guests, machine, security
+from nova0.host.virt.libvirt.checks import guests, machine, passthrough, security
 from nova0.host.virt.libvirt.connection import Connection
 from nova0.host.virt.libvirt.domain import (
     backup,
@@ -57,6 +57,8 @@ from nova0.host.virt.libvirt.domain_state import STOPPED
 from nova0.host.virt.libvirt.events import Events
 from nova0.host.virt.libvirt.library import libvirt
 from nova0.host.virt.libvirt.migration.peer_to_peer import PeerToPeer
+from nova0.host.virt.libvirt.pci import assignment, hostdev, inventory
+from nova0.host.virt.libvirt.pci import options as pci_options
 from nova0.objects.backup import Bitmaps
 from nova0.objects.capabilities import SOCKET, Capabilities, Operation
 from nova0.objects.devices import FirmwareState
@@ -105,9 +107,7 @@ class LibvirtDriver(Driver):
 
     name: ClassVar[str] = "libvirt"
     formats: ClassVar[tuple[str, ...]] = (*Driver.formats, "iso")
-    capabilities: ClassVar[Capabilities] = Capabilities(
-        volume_kind=SOCKET, operations=tuple(one for one in Operation if one is not Operation.PCI_PASSTHROUGH)
-    )
+    capabilities: ClassVar[Capabilities] = Capabilities(volume_kind=SOCKET, operations=tuple(Operation))
     packages: ClassVar[dict[str, str]] = {
         f"qemu-system-{platform.machine()}": kvm_probe.EMULATOR_PACKAGE,
         "qemu-img": "qemu-utils",
@@ -131,7 +131,8 @@ class LibvirtDriver(Driver):
         self._wanted_type = CONF.libvirt.virt_type if virt_type is None else virt_type
         self._vnc = CONF.libvirt.vnc and CONF.vnc.enabled if vnc is None else vnc
         self._dedicated = numa.cpu_set(CONF.libvirt.cpu_dedicated_set)
-        self._placing = RLock()  # two guests at once would find the same processors free
+        self._pci = pci_options.load()
+        self._placing = RLock()  # two guests at once would find the same processors or PCI devices free
         self._slow = BoundedSemaphore(3)  # for calls that a guest can drag out: libvirtd takes five at a time
         self.notes: list[str] = []
         self._capabilities: guest_xml.HostCapabilities | None = None
@@ -144,9 +145,23 @@ class LibvirtDriver(Driver):
 
     def check(self) -> None:
         self.connection.check()
+        self._check_passthrough()
+
+    def _check_passthrough(self) -> None:
+        """Raise DriverError if devices are configured for the private libvirtd, whose /dev has no VFIO groups."""
+        if self._pci.specs and self.connection.needs_own_daemon():
+            raise DriverError(
+                f"{self.host}: [pci] device_spec does not work with nova0's private libvirtd: start the system's "
+                "libvirtd (package libvirt-daemon-system), or remove the option"
+            )
 
     def diagnose(self, look: Look) -> list[Finding]:
-        return [*machine.check(look), *security.check(look), *guests.check(look)]
+        found = [*machine.check(look), *security.check(look), *guests.check(look), *passthrough.check(look, self._pci)]
+        try:
+            self._check_passthrough()
+        except DriverError as error:
+            found.append(refusal("PCI passthrough", error.message))
+        return found
 
     def open(self) -> list[str]:
         self.state_dir.mkdir(parents=True, exist_ok=True)
@@ -216,6 +231,8 @@ class LibvirtDriver(Driver):
         state.hardware = self._opened().hardware
         described = self._call("reading the host's capacity", lambda conn: conn.getCapabilities())
         state.numa, state.resources = numa.capacity(numa.cells_of(described, self._dedicated))
+        groups = self._call("listing PCI devices", lambda conn: assignment.survey(conn, self.cluster_id, self._pci))
+        state.pci_devices, state.resources = inventory.candidates(groups), state.resources | inventory.resources(groups)
         consoles = (self.state_dir / "instances").glob(f"*/{guest_xml.CONSOLE_LOG}")
         for log in (*consoles, *self.connection.daemon.logs.rglob("*.log")):
             console_log.trim(log)
@@ -233,26 +250,32 @@ class LibvirtDriver(Driver):
             if self._call(step, lambda conn: known.state()[0]) not in STOPPED:
                 return
         with self._errors_of(step):
+            devices = assignment.wanted(instance, self._pci)
             disk_files.make(instance, disks, self.owner())
             text = guest_xml.guest_xml(instance, disks, self._opened())
             threads.offload(self._tpm_states(instance.uuid).activate, instance.disk, bool(instance.devices.tpm_version))
         wanted = numa_wanted(instance.flavor, instance.image_properties)
 
         def work(conn: Any) -> None:
+            definition = text
+            if devices:
+                groups = assignment.survey(conn, self.cluster_id, self._pci)
+                definition = hostdev.with_devices(text, assignment.choose(groups, instance.uuid, devices))
             if not (wanted.cells or self._dedicated):
-                conn.defineXML(text)
+                conn.defineXML(definition)
                 return
             cells = numa.cells_of(conn.getCapabilities(), self._dedicated)
             if wanted.cells:
                 numa.take(cells, lookup.other_definitions(conn, instance.uuid))
-            conn.defineXML(numa.placed(text, instance.flavor, wanted, cells))
+            conn.defineXML(numa.placed(definition, instance.flavor, wanted, cells))
 
         self._ours.add(instance.uuid)
-        with self._placing if wanted.cells else nullcontext():
+        with self._placing if wanted.cells or devices else nullcontext():
             self._call(step, work)
 
     def start(self, uuid: str) -> None:
         def work(domain: Any) -> None:
+            assignment.check_start(domain, self.cluster_id, self._pci)
             power.start(domain)
             ownership.close_socket(self._screen(domain, uuid))
 
