@@ -61,6 +61,7 @@ nav:
       - how-to/testing.md
       - how-to/containers.md
       - how-to/user-mode-linux.md
+      - how-to/pci-passthrough.md
       - how-to/write-a-driver.md
   - Reference:
       - reference/commands.md
