@@ -259,6 +259,7 @@ class _Ports:
             admin_state_up=bool(row.is_up and network.admin_state_up),
             limits=self._limits.get(row.policy_id or network.qos_policy_id, ()),
             project_id=fields.name(row.project_id),
+            segment=segments.of(network),
         )
 
 

@@ -129,7 +129,8 @@ class Resources:
                 total, free = self._shared.usage()
                 if not self._driver.simulated:
                     measured = msgspec.structs.replace(measured, disk_gb=total >> 30, disk_free_gb=free >> 30)
-        carries = self._carries()
+        # A driver whose guests run on other machines reports the physical networks of those machines.
+        carries = measured.carries if measured.carries.physical_networks else self._carries()
         drivers = tuple(capabilities.of(type(part)) for part in self._driver.parts())
         may_use_vlans = carries.physical_networks.keys() - {DEFAULT_PHYSICAL_NETWORK}
         lacks = [lacking(measured.host, one) for one in carries.kernel_lacks if one != "vlan" or may_use_vlans]

@@ -11,17 +11,20 @@ from pathlib import Path
 
 import gevent
 from gevent.util import wrap_errors
+from msgspec.structs import replace
 
 from nova0.host.guests.guests import OFF, Guests, Progress
 from nova0.host.guests.records import Record, without_password
 from nova0.host.metadata import vendor_data
+from nova0.host.virt import capabilities
 from nova0.host.virt.driver import GuestDisks, config_drive_name
+from nova0.objects.capabilities import EXTERNAL
 from nova0.objects.errors import DriverError
 from nova0.objects.host import GuestInfo
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance, storage_of
 from nova0.objects.metadata import config_drive_tree
-from nova0.objects.network.topology import NetworkView
+from nova0.objects.network.topology import FixedIpv4, NetworkView, Port
 from nova0.objects.states import PowerState
 from nova0.system.crashpoints import crash_point
 
@@ -71,7 +74,7 @@ def _make(
     try:  # meanwhile: a definition needs no tap
         guests.check(instance.uuid, instance.generation)
         progress({"stage": "disk", "percent": 0})
-        disks = _write_config_drive(guests, instance, disks)
+        disks = _write_config_drive(guests, _as_described_to_guest(guests, instance, networks), disks)
         progress({"stage": "define", "percent": 0})
         guests.driver.define(instance, disks)
     finally:
@@ -154,6 +157,25 @@ def _fetch_images(guests: Guests, instance: Instance, progress: Progress, from_i
         kernel=fetch(origin.kernel) if origin.kernel else None,
         ramdisk=fetch(origin.ramdisk) if origin.ramdisk else None,
     )
+
+
+def _as_described_to_guest(guests: Guests, instance: Instance, networks: list[NetworkView]) -> Instance:
+    """Give a guest on another machine a config drive with static addresses, because it has no metadata service and no
+    DHCP from nova0. It still uses DHCP on a network that relies on the physical network's DHCP server."""
+    if capabilities.of(type(guests.driver.for_server(instance))).port_kind != EXTERNAL:
+        return instance
+    external_dhcp = {view.id for view in networks if view.learns}
+
+    def static(port: Port) -> Port:
+        addresses = (
+            replace(one, dhcp=one.dhcp and port.network_id in external_dhcp)
+            if isinstance(one, FixedIpv4)
+            else replace(one, mode=None)
+            for one in port.addresses
+        )
+        return replace(port, addresses=tuple(addresses))
+
+    return replace(instance, config_drive=True, ports=tuple(map(static, instance.ports)))
 
 
 def _write_config_drive(guests: Guests, instance: Instance, disks: GuestDisks) -> GuestDisks:

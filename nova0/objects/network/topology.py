@@ -215,6 +215,7 @@ class Port(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     limits: tuple[BandwidthLimit, ...] = ()  # at most one each way
     admin_state_up: bool = True  # its own and its network's; False: no frame passes
     project_id: Name = ""
+    segment: Segment | None = None  # This is set if the port is on a provider network.
 
     @property
     def tap(self) -> str:
