@@ -154,6 +154,7 @@ class Snapshot(StagedOperation[SnapshotState], ImageUpload[SnapshotState]):
 
     def exported(self) -> None:
         if self.state.format not in ("qcow2", "raw", "root-tar"):
+        if self.state.format not in ("qcow2", "raw", "vmdk"):
             raise Failed(f"{self.source} made a copy in the unknown format {self.state.format}")
         set_instance(self.uuid, task_state=self.uploading, progress=0)
 
