@@ -49,6 +49,7 @@ setup(
         "large": ["numpy>=1.26"],
         "plot": ["matplotlib>=3.7"],
         "libvirt": ["libvirt-python>=9"],
+        "vmware": ["pyvmomi>=8.0.3"],
         "postgresql": ["psycopg[binary]>=3.2,<4"],
         "s3": ["boto3>=1.36,<2"],
         "fixture": ["pytest>=8", "openstacksdk>=4", "boto3>=1.36,<2"],
@@ -67,6 +68,7 @@ setup(
             "playwright>=1.50",
             "axe-playwright-python>=0.1.5",
             "numpy>=1.26",
+            "pyvmomi>=8.0.3",
             "configobj",  # cloud-init's modules import this package and the next two
             "jinja2",
             "jsonpatch",
@@ -90,6 +92,7 @@ setup(
         ],
         "nova0.drivers": [
             "libvirt=nova0.host.virt.libvirt.driver:LibvirtDriver",
+            "vmware=nova0.host.virt.vmware.driver:VMwareDriver",
             "fake=nova0.host.virt.fake:FakeDriver",
             "lxc=nova0.host.virt.lxc.driver:LxcDriver",
             "uml=nova0.host.virt.uml.driver:UmlDriver",
