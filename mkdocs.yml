@@ -62,6 +62,7 @@ nav:
       - how-to/containers.md
       - how-to/user-mode-linux.md
       - how-to/pci-passthrough.md
+      - how-to/vmware.md
       - how-to/write-a-driver.md
   - Reference:
       - reference/commands.md
