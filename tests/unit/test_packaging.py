@@ -19,7 +19,7 @@ from tests.tiers import sample
 REPO = Path(__file__).parents[2]
 MODULE_OF = {  # distribution -> module, where they differ
     "pyzmq": "zmq", "pyyaml": "yaml", "argon2-cffi": "argon2", "oslo.config": "oslo_config",
-    "libvirt-python": "libvirt", "ruamel.yaml": "ruamel",
+    "libvirt-python": "libvirt", "ruamel.yaml": "ruamel", "pyvmomi": "pyVmomi",
     "google-re2": "re2", "openstacksdk": "openstack", "oslo.utils": "oslo_utils",
 }  # fmt: skip
 
@@ -56,7 +56,7 @@ def test_what_is_imported_is_declared_and_what_is_declared_is_imported():
     foreign = imported - set(sys.stdlib_module_names) - {"nova0"}
     with_others = {"greenlet", "libvirt_qemu", "botocore", "urllib3"}  # come with gevent, libvirt-python and boto3
     with_others |= {"rados", "rbd"}  # come with Ceph, for the system's Python
-    extras = ("libvirt", "large", "plot", "postgresql", "fixture", "s3")
+    extras = ("libvirt", "large", "plot", "postgresql", "fixture", "s3", "vmware")
     assert foreign - declared(*extras) - with_others == set()
     assert declared(*extras) - foreign == set()
 

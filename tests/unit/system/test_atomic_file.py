@@ -33,6 +33,7 @@ ALLOWED = {
     ("nova0/host/image/tiny/root_filesystem.py", "build"): "a scratch directory, whose result is then moved",
     ("nova0/host/image/tiny/ramdisk.py", "Ramdisk.write_tar"): "tarfile writes into atomic_file's stream",
     ("nova0/cli/servers/built_images.py", "add"): "a scratch directory, which is removed after the upload",
+    ("nova0/host/virt/vmware/datastore.py", "Directory.download_disk"): "a scratch file that qemu-img converts",
     ("nova0/host/virt/qemu_watchdog.py", "_lock_of"): "a lock: holds nothing",
     ("nova0/host/virt/qemu_watchdog.py", "main"): "a setting of the kernel's",
     ("nova0/host/network/namespace.py", "settle"): "settings of the kernel's",
