@@ -62,9 +62,11 @@ def test_an_unsupported_action_is_refused_at_once_and_names_the_driver(compute, 
     box = compute.boot("box", admin, imageRef=images["box"], availability_zone="nova:both")
     machine = compute.boot("machine", admin, availability_zone="nova:both")
     volume = {"volumeAttachment": {"volumeId": "7b2bd5a6-7d8e-4c53-9c0e-3d3f5e0f6a11"}}
+    live = {"host": None, "block_migration": "auto"}
     answers = {
         "pause": compute.act(box, "pause", http=admin),
         "snapshot": compute.act(box, "createImage", {"name": "copy"}, admin),
+        "live migration. Use a cold migration": compute.act(box, "os-migrateLive", live, admin, version="2.68"),
         "shelve": compute.act(box, "shelve", http=admin),
         "VNC console": compute.act(box, "os-getVNCConsole", {"type": "novnc"}, admin),
         "volumes": admin.post(f"/v2.1/servers/{box}/os-volume_attachments", volume),

@@ -46,6 +46,8 @@ def test_containers_are_limited_and_isolated():
         "nova0 image build tiny --container --output /srv && nova0 image build debian --container --output /srv"
     )
     assert subprocess.run([FRESH, "--vm", "--before", before, "tests/vm/containers13.sh"], check=False).returncode == 0
+
+
 @pytest.mark.supports("libvirt", "pci_passthrough")
 def test_pci_devices_are_passed_through_and_never_given_to_two_servers():
     words = ["--vm", "--iommu", "--before", "scripts/demo --prepare", "tests/vm/debian13_pci.sh"]

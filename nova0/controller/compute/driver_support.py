@@ -16,6 +16,7 @@ _BY_KIND = {
     "backup": Operation.SNAPSHOT,
     "change_cdrom": Operation.CHANGE_CD,
     "change_password": Operation.SET_PASSWORD,
+    "detach_interface": Operation.ATTACH_INTERFACE,
     "evacuate": Operation.EVACUATE,
     "live_migrate": Operation.LIVE_MIGRATION,
     "migrate": Operation.COLD_MIGRATION,
@@ -61,7 +62,8 @@ def has_pci_devices(row: InstanceRow) -> bool:
 def require(row: InstanceRow, operation: Operation) -> None:
     """Raise Unimplemented if the server's driver lacks the operation."""
     if (driver := driver_of(row)) and operation not in driver.operations:
-        raise _refusal(row, driver, operation.label)
+        has_cold = operation is Operation.LIVE_MIGRATION and Operation.COLD_MIGRATION in driver.operations
+        raise _refusal(row, driver, operation.label + (". Use a cold migration instead" if has_cold else ""))
 
 
 def require_for(row: InstanceRow, kind: str) -> None:

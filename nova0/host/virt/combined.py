@@ -83,7 +83,9 @@ class Combined(_Forwarding, Driver):
 
     def __init__(self, host: str, cluster_id: str, state_dir: Path, **addresses: str) -> None:
         super().__init__(host, cluster_id, state_dir, **addresses)
-        self._parts: list[Driver] = [compat.construct(kind, host, cluster_id, state_dir, **addresses) for kind in self.kinds]
+        self._parts: list[Driver] = [
+            compat.construct(kind, host, cluster_id, state_dir, **addresses) for kind in self.kinds
+        ]
         for part in self._parts:
             part.on_event = lambda event: self.on_event(event)
 

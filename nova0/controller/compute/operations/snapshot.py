@@ -153,8 +153,7 @@ class Snapshot(StagedOperation[SnapshotState], ImageUpload[SnapshotState]):
             super()._fetch(path)
 
     def exported(self) -> None:
-        if self.state.format not in ("qcow2", "raw", "root-tar"):
-        if self.state.format not in ("qcow2", "raw", "vmdk"):
+        if self.state.format not in ("qcow2", "raw", "root-tar", "vmdk"):
             raise Failed(f"{self.source} made a copy in the unknown format {self.state.format}")
         set_instance(self.uuid, task_state=self.uploading, progress=0)
 
