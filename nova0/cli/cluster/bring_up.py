@@ -204,8 +204,9 @@ def _seed(role: Role, state_path: Path, demo: Cloud, admin_entry: dict[str, Any]
     progress.stage("image")
     admin = Cloud(admin_entry, "nova0-admin")
     admin.sign_in()
+    is_root_filesystem = (mode := role.vm_mode()) in built_images.BUILDABLE
     try:
-        if (mode := role.vm_mode()) in built_images.BUILDABLE:
+        if is_root_filesystem:
             seed.root_filesystem(admin, mode, progress)
         else:
             seed.image(
@@ -215,7 +216,8 @@ def _seed(role: Role, state_path: Path, demo: Cloud, admin_entry: dict[str, Any]
         if isinstance(error, Failure) and not isinstance(error, built_images.BuildFailure):
             raise
         progress.end()
-        print(f"nova0: the cloud works, but the image tiny is missing: {error}. {seed.WITHOUT_TINY}", file=sys.stderr)
+        advice = f"Run `nova0 {built_images.command(mode)}` later" if is_root_filesystem else seed.WITHOUT_TINY
+        print(f"nova0: the cloud works, but the image tiny is missing: {error}. {advice}", file=sys.stderr)
         return False
     return True
 
@@ -301,7 +303,10 @@ def _try(role: Role, has_tiny: bool) -> str:
     if os.path.basename(nova0) != "nova0" or (found and os.path.samefile(found, nova0)):
         nova0 = "nova0"
     steps = ["openstack --os-cloud nova0 server list"] if shutil.which("openstack") else []
-    steps += (
-        [f"{nova0} launch tiny first"] if has_tiny else [f"{nova0} image add alpine", f"{nova0} launch alpine first"]
-    )
+    if has_tiny:
+        steps.append(f"{nova0} launch tiny first")
+    elif (mode := role.vm_mode()) in built_images.BUILDABLE:
+        steps += [f"{nova0} {built_images.command(mode)}", f"{nova0} launch {built_images.name_of('tiny', mode)} first"]
+    else:
+        steps += [f"{nova0} image add alpine", f"{nova0} launch alpine first"]
     return "; ".join([*steps, f"{nova0} {'ps' if role.is_simulated() else 'ssh first'}"])

@@ -13,6 +13,7 @@ from nova0.cli.output import Progress
 from nova0.objects.capabilities import CONTAINER, UML
 
 BUILDABLE = {CONTAINER: ("tiny", "debian"), UML: ("tiny",)}
+_WORDS = {CONTAINER: "container", UML: "uml"}
 
 
 class BuildFailure(Failure):
@@ -21,7 +22,12 @@ class BuildFailure(Failure):
 
 def name_of(base: str, vm_mode: str) -> str:
     """Return the name of an image's variant, such as debian-container."""
-    return f"{base}-{'container' if vm_mode == CONTAINER else vm_mode}"
+    return f"{base}-{_WORDS[vm_mode]}"
+
+
+def command(vm_mode: str) -> str:
+    """Return the arguments of `nova0` that build the tiny image for this kind of guest."""
+    return f"image build tiny --{_WORDS[vm_mode]}"
 
 
 def build(base: str, vm_mode: str, folder: Path, say: Callable[[str], None]) -> tuple[Path, dict[str, str], int]:
