@@ -28,6 +28,7 @@ MADE = {
     "nova0/host/virt/libvirt/apparmor.py": 1,  # of two escaped markers
     "nova0/host/virt/vmware/cluster.py": 1,  # This is the operator's datastore_regex.
     "nova0/host/virt/vmware/options.py": 1,  # This validates the same option.
+    "nova0/host/virt/libvirt/pci/options.py": 2,  # The operator writes them, and they see only PCI addresses.
     "nova0/objects/fields.py": 1,  # of the parts of an address
 }
 LINES = {"nova0/host/image/tiny/packages.py"}  # reads apt's answer to the machine that builds an image

@@ -50,5 +50,6 @@ def test_containers_are_limited_and_isolated():
 
 @pytest.mark.supports("libvirt", "pci_passthrough")
 def test_pci_devices_are_passed_through_and_never_given_to_two_servers():
-    words = ["--vm", "--iommu", "--before", "scripts/demo --prepare", "tests/vm/debian13_pci.sh"]
-    assert subprocess.run([FRESH, *words], check=False).returncode == 0
+    words = ["--vm", "--iommu", "--before", "scripts/demo --prepare"]
+    command = ["/opt/nova0-demo/venv/bin/python", "-m", "tests.vm.debian13_pci"]
+    assert subprocess.run([FRESH, *words, *command], check=False).returncode == 0
