@@ -39,13 +39,14 @@ def test_the_demo_runs_a_cloud_that_survives_a_reboot(firewall):
 
 
 def test_containers_are_limited_and_isolated():
+    build = "/opt/nova0/bin/nova0 image build {} --container --output /srv"
     before = (
         "apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends python3-venv "
-        "lxc e2fsprogs mmdebstrap nftables conntrack openssh-client && python3 -m venv /opt/nova0 && "
-        "/opt/nova0/bin/pip install -q . && ln -s /opt/nova0/bin/nova0 /usr/local/bin/ && "
-        "nova0 image build tiny --container --output /srv && nova0 image build debian --container --output /srv"
+        "lxc e2fsprogs mmdebstrap && systemctl mask libvirtd libvirt-guests lxc-net && python3 -m venv /opt/nova0 && "
+        f"/opt/nova0/bin/pip install -q . && {build.format('tiny')} && {build.format('debian')}"
     )
-    assert subprocess.run([FRESH, "--vm", "--before", before, "tests/vm/containers13.sh"], check=False).returncode == 0
+    command = ["/opt/nova0/bin/python", "-m", "tests.vm.debian13_containers"]
+    assert subprocess.run([FRESH, "--vm", "--before", before, *command], check=False).returncode == 0
 
 
 @pytest.mark.supports("libvirt", "pci_passthrough")

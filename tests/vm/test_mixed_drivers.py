@@ -5,6 +5,7 @@ import re
 
 import pytest
 
+from nova0.host.image import debian
 from tests.vm.mixed_lab import MixedLab
 from tests.vm.test_everyday import WEB_SERVER, fetch
 from tests.vm.test_operations import RealCloud
@@ -178,6 +179,8 @@ def test_a_container_runs_its_user_data_and_has_a_floating_ip(lab, switch, tmp_p
 
 @pytest.mark.long
 def test_debian_starts_in_a_container_with_systemd_and_cloud_init(lab, tmp_path):
+    # The lab has no route to a package mirror, so `launch` cannot build the image there.
+    lab.do("image", "add", debian.build_container(tmp_path), "--name", "debian-container", "--user", debian.USER)
     (config := tmp_path / "user-data").write_text("#cloud-config\nruncmd:\n- touch /var/tmp/configured\n")
     words = ("launch", "debian", "deb", "--container", "--user-data", str(config), "--wait")
     assert "deb is ready" in lab.nova0("lab1", *words, timeout_s=1500)

@@ -34,6 +34,8 @@ def text(instance: Instance, first_id: int, cgroups: Path = CGROUPS) -> str:
         ("idmap", f"g 0 {first_id} {IDS}"),
         ("mount.auto", "proc:mixed sys:mixed cgroup:mixed"),
         ("pty.max", 1024),
+        # These have no effect in a user namespace. Without them, systemd skips the units that would fail.
+        ("cap.drop", "mac_admin mac_override sys_module sys_rawio sys_time"),
         ("seccomp.profile", "/usr/share/lxc/config/common.seccomp"),
         ("apparmor.profile", "generated"),
         ("apparmor.allow_nesting", 1),  # systemd sandboxes its services with mounts that are otherwise denied.

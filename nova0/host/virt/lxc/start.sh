@@ -25,8 +25,7 @@ rm -f reboot
 status=0
 # If LXC finds newuidmap, it requires an entry in /etc/subuid even for root.
 setpriv --pdeathsig KILL env PATH=/usr/sbin:/sbin "$(command -v lxc-start)" \
-    --foreground --quiet --logfile "$PWD/errors.log" --logpriority ERROR \
-    --lxcpath "$lxcpath" --name "$name" --rcfile "$PWD/config" "$@" || status=$?
+    --foreground --lxcpath "$lxcpath" --name "$name" --rcfile "$PWD/config" "$@" || status=$?
 umount "$lxcpath/rootfs"
 if [ -e reboot ]; then exit 75; fi
 exit $status

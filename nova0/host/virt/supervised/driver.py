@@ -202,7 +202,9 @@ class SupervisedDriver(Driver):
             deadline = time.monotonic() + START_TIMEOUT_S
             while not (guest.monitor and self.has_started(guest)):
                 if guest.off.wait(POLL_INTERVAL_S):
-                    raise DriverError(f"the guest exited at once: {self._errors(guest) or 'see its console log'}")
+                    last_line = self.console_log(uuid, 500).decode(errors="replace").strip().rpartition("\n")[2]
+                    reasons = filter(None, (machine.summary(last_line), self._errors(guest)))
+                    raise DriverError(f"the guest exited at once: {'; '.join(reasons) or 'it gave no reason'}")
                 if time.monotonic() > deadline:
                     self.cut_power(uuid)
                     raise DriverError(f"the guest did not start within {START_TIMEOUT_S:g} s")

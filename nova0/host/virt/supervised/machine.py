@@ -16,7 +16,7 @@ from nova0.system import programs
 
 ENVIRONMENT = {"PATH": Look(Path()).search_path, "LC_ALL": "C"}
 TIMEOUT_S = 60.0
-_SOURCE_LOCATION = re.compile(r"\Alxc.*?\.c: ?\w+: ?\d+ (- )?")  # LXC begins each message with this.
+_SOURCE_LOCATION = re.compile(r"\Alxc.*?\.c: \w+: \d+ ")  # LXC begins each message with this.
 
 
 def state(host: str, state_dir: Path, hypervisor: str, version: str, vm_mode: str) -> HostState:
