@@ -44,6 +44,7 @@ from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
 from nova0.objects.network.connections import TrackedConnection
 from nova0.objects.network.topology import NetworkPiece, NetworkView, Port, whole
+from nova0.objects.nodes import Enrolment, NodeInfo
 from nova0.objects.recovery import ServerCopy
 from nova0.objects.states import ConsoleKind, MigrationWish, SourceState, TargetOrder, TargetState
 from nova0.objects.volume import Mirror
@@ -260,6 +261,20 @@ class ComputeAgent(ComputeAPI):
 
     def console_log(self, uuid: str, most_bytes: int) -> bytes:
         return self.machine.driver.console_log(uuid, most_bytes)
+
+    # bare-metal nodes
+
+    def nodes(self) -> list[NodeInfo]:
+        return self.machine.driver.nodes().describe()
+
+    def add_node(self, enrolment: Enrolment) -> NodeInfo:
+        return self.machine.driver.nodes().add(enrolment)
+
+    def remove_node(self, name: str, force: bool) -> None:
+        self.machine.driver.nodes().remove(name, force)
+
+    def wipe_node(self, name: str) -> NodeInfo:
+        return self.machine.driver.nodes().wipe(name)
 
     # consoles
 

@@ -37,7 +37,7 @@ ABOUT = {  # verbs that are nothing without a second word
     "manage": "Administer the database directly, even with the API stopped",
     "mesh": "Inspect connections between nodes and rotate signing keys",
     "net": "Diagnose network connectivity",
-    "node": "Manage this machine's key",
+    "node": "Manage bare-metal nodes, or rotate this machine's key",
     "operation": "Follow or cancel long operations, such as a drain",
     "operator": "Manage operator keys, which grant access to every host",
     "schedule": "Analyze scheduling decisions",

@@ -71,6 +71,7 @@ class Capabilities(msgspec.Struct, frozen=True, kw_only=True):
     port_kind: Word = TAP
     volume_kind: Word = NO_VOLUMES
     operations: Annotated[tuple[Word, ...], Meta(max_length=256)] = ()
+    whole_nodes: bool = False  # Each server occupies a physical machine, which its flavor requests by resource class.
 
     def traits(self) -> set[str]:
         """Return the standard Placement traits that follow from the declaration."""

@@ -27,6 +27,7 @@ from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
 from nova0.objects.network.connections import TrackedConnections
 from nova0.objects.network.topology import NetworkPiece, Port
+from nova0.objects.nodes import Enrolment, NodeInfo
 from nova0.objects.recovery import ServerCopies
 from nova0.objects.states import ConsoleKind, MigrationWish, SourceState, TargetOrder, TargetState
 from nova0.objects.volume import DeviceName, Mirror, Percent
@@ -277,6 +278,23 @@ class ComputeAPI(Surface):
     def release(self, uuids: list[Uuid]) -> list[Uuid]:  # type: ignore[empty-body]
         """Remove the given orphaned guests at a local operator's request, and return those that were removed. Raises
         StoreMismatch if the database is not trusted, DriverError."""
+
+    @call(timeout=SHORT, allow=SELF, repeatable=True)
+    def nodes(self) -> list[NodeInfo]:  # type: ignore[empty-body]
+        """List this agent's bare-metal nodes, without their credentials. Raises NotSupported."""
+
+    @call(timeout=LONG, allow=SELF, repeatable=True)
+    def add_node(self, enrolment: Enrolment) -> NodeInfo:  # type: ignore[empty-body]
+        """Enrol a bare-metal node, or update its settings. The machine is only read. Raises DriverError,
+        NotSupported."""
+
+    @call(timeout=LONG, allow=SELF)
+    def remove_node(self, name: PathPart, force: bool) -> None:
+        """Forget a bare-metal node. Without `force` it must be available. Raises DriverError, NotSupported."""
+
+    @call(timeout=LONG, allow=SELF)
+    def wipe_node(self, name: PathPart) -> NodeInfo:  # type: ignore[empty-body]
+        """Start to erase the disks of a bare-metal node that has no server. Raises DriverError, NotSupported."""
 
     @call(timeout=NORMAL, allow=SELF)
     def start_here(self, uuid: Uuid) -> GuestInfo:  # type: ignore[empty-body]

@@ -140,6 +140,7 @@ def run_everything(cli: Scenario) -> None:
     _mesh(cli)
     _loss_of_a_host(cli, second)
     cli.each("mesh rotate --root-key state/mesh/root.key --yes\nnode rekey")
+    _bare_metal(cli)
     os.kill(cli.json("up --fake --ephemeral --daemon --port 0")["pid"], signal.SIGTERM)
 
 
@@ -314,6 +315,19 @@ def _loss_of_a_host(cli: Scenario, second: Machine) -> None:
     """)
     cli.run("fence lab2 --force")
     cli.each("evacuate-host lab2 --yes")
+
+
+def _bare_metal(cli: Scenario) -> None:
+    agent = Machine(cli.controller.folder.with_name("metal"))
+    agent.environment["PYTHONPATH"] = str(REPO)
+    Path("token").write_text(cli.json("token")["token"])
+    joining = ("--token-file", os.path.abspath("token"), "--daemon", "--host", agent.name)
+    try:
+        agent.run("join", *joining, "--driver", "tests.baremetal.simulated:SimulatedDriver")
+        cli.run("node add one https://bmc.invalid/1 --class small", **agent.environment)
+        cli.json("node list", **agent.environment)
+    finally:
+        agent.remove()
 
 
 def current(controller: Machine) -> Interface:

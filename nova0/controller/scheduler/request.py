@@ -13,7 +13,7 @@ from nova0.controller.numbers import whole
 from nova0.controller.scheduler.hosts.host_view import PCI, STANDARD, Taken
 from nova0.controller.scheduler.values.hints import as_list
 from nova0.controller.volume import attachments
-from nova0.objects import capabilities, numa
+from nova0.objects import capabilities, nodes, numa
 from nova0.objects.flavor import Flavor
 from nova0.objects.pci import requested as pci_devices
 from nova0.objects.server_spec import ServerSpec
@@ -40,6 +40,7 @@ class DriverNeeds(NamedTuple):
     disk_format: str  # It is empty if the root disk is a volume.
     volumes: bool
     operations: tuple[capabilities.Operation, ...]
+    whole_node: bool = False  # The flavor claims one bare-metal node, and no CPUs, memory or disk.
 
 
 class Request(ServerSpec, frozen=True, kw_only=True, dict=True, gc=True):
@@ -75,11 +76,13 @@ class Request(ServerSpec, frozen=True, kw_only=True, dict=True, gc=True):
     @cached_property
     def driver_needs(self) -> DriverNeeds:
         volumes = self.root_volume or any(one.get("destination_type") == "volume" for one in self.block_devices)
+        takes = self.takes
         return DriverNeeds(
             capabilities.vm_mode(self.image_properties),
             self.image.disk_format if self.image else "",
             bool(volumes or self.has_volumes),
             capabilities.required(self),
+            bool(nodes.requested_class(takes.resources)) and not (takes.vcpus or takes.memory_mb or takes.disk_gb),
         )
 
     @cached_property

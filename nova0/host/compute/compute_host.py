@@ -183,6 +183,7 @@ class ComputeHost:
             troubles=self._troubles,
             need_fencing=self.self_fence.need_fencing,
         )
+        self.driver.on_capacity = lambda: self.tell(self.resources.report)
         self.upkeep = Upkeep(self.guests, lambda: self.tell(self.resources.report))
         self.networks.open()
         blocked = network_driver.check_firewall()

@@ -7,6 +7,7 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import copy_context
+from functools import partial
 from pathlib import Path
 
 import gevent
@@ -68,7 +69,8 @@ def _make(
     guests: Guests, instance: Instance, networks: list[NetworkView], progress: Progress, disks: GuestDisks
 ) -> None:
     shared = guests.disk(instance.uuid, instance.disk).parent if storage_of(instance.disk) else None
-    disks = dataclasses.replace(disks, shared=shared, volumes=guests.volumes.sockets(instance))
+    check = partial(guests.check, instance.uuid, instance.generation)
+    disks = dataclasses.replace(disks, shared=shared, volumes=guests.volumes.sockets(instance), check=check)
     progress({"stage": "network", "percent": 0})
     plugging = gevent.spawn(copy_context().run, wrap_errors(Exception, _plug), guests, instance, networks)
     try:  # meanwhile: a definition needs no tap

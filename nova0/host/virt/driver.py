@@ -31,7 +31,9 @@ from nova0.objects.network.topology import Port
 from nova0.objects.states import PowerState
 from nova0.trace import spans
 
-if not TYPE_CHECKING:  # A type checker would accept every name of a module that has a __getattr__.
+if TYPE_CHECKING:
+    from nova0.host.virt.baremetal.nodes import Nodes
+else:  # A type checker would accept every name of a module that has a __getattr__.
     __getattr__ = compat.DRIVER_ALIASES
 
 # what a request's path shows of a driver: the methods that a request can cause, and that ask the hypervisor
@@ -88,6 +90,8 @@ class GuestDisks:
     blank: bool = False  # its root disk is to be made empty, where it is not there
     shared: Path | None = None  # the folder on shared storage that has its root disk, which needs no base then
     volumes: dict[str, Path] = field(default_factory=dict)  # by attachment: the socket, which is there at each start
+    # A slow `define` calls this regularly. It raises Stale once the server is being deleted.
+    check: Callable[[], None] = field(default=lambda: None, compare=False, repr=False)
 
     def of(self, instance: Instance, blank: BlankDisk) -> Path:
         """The file of that swap or ephemeral disk."""
@@ -160,6 +164,7 @@ class Driver(ABC):
         self.host, self.cluster_id, self.state_dir = host, cluster_id, state_dir
         self.address, self.tunnel_address = address, tunnel_address
         self.on_event: Callable[[GuestEvent], None] = lambda event: None  # called in the loop; must not block
+        self.on_capacity: Callable[[], None] = lambda: None  # It reports `host_state` at once, and may block.
 
     def parts(self) -> list[Driver]:
         """Return the drivers that do the work. There are several only if `compute_driver` lists several."""
@@ -302,6 +307,10 @@ class Driver(ABC):
 
     def volumes(self) -> GuestVolumes:
         raise NotSupported(f"{self.host}: the {self.name} driver does not support volumes")
+
+    def nodes(self) -> Nodes:
+        """Return the machines that a bare-metal driver manages."""
+        raise NotSupported(f"{self.host}: the {self.name} driver has no bare-metal nodes: use an agent that has them")
 
     def attach_interface(self, instance: Instance, port: Port) -> None:
         """To its definition, and to the guest if it runs. The tap is there."""

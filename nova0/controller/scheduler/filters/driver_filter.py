@@ -6,13 +6,20 @@ from nova0.controller.scheduler.filter import Filter
 from nova0.controller.scheduler.hosts.host_view import HostView
 from nova0.controller.scheduler.request import Request
 from nova0.objects.capabilities import EXTERNAL, NO_VOLUMES, mode_name, serving
+from nova0.objects.nodes import CLASS_PREFIX
+
+_NOT_ON_NODES = {"vlan": "VLAN networks (use a flat network)", "qos": "bandwidth limits"}
+_OTHER_FLAVORS = (
+    f"this flavor (a bare-metal flavor sets resources:{CLASS_PREFIX}NAME to 1, and resources:VCPU, "
+    "resources:MEMORY_MB and resources:DISK_GB to 0)"
+)
 
 
 class DriverFilter(Filter):
     run_on_rebuild = True
 
     def key(self, request: Request) -> tuple[object, ...]:
-        return request.driver_needs, "vxlan" in request.needs.kernel
+        return request.driver_needs, request.needs.kernel
 
     def host_passes(self, host: HostView, request: Request) -> bool:
         return not self.lack(host, request)[1]
@@ -32,4 +39,7 @@ class DriverFilter(Filter):
             missing.append("volumes")
         if driver.port_kind == EXTERNAL and "vxlan" in request.needs.kernel:
             missing.append("tenant networks (use a provider network)")
+        if driver.whole_nodes:
+            missing += [what for name, what in _NOT_ON_NODES.items() if name in request.needs.kernel]
+            missing += [] if needs.whole_node else [_OTHER_FLAVORS]
         return 1 / (1 + len(missing)), f"{host.host}: {driver.refusal(', '.join(missing))}" if missing else ""
