@@ -51,11 +51,13 @@ setup(
         "libvirt": ["libvirt-python>=9"],
         "vmware": ["pyvmomi>=8.0.3"],
         "postgresql": ["psycopg[binary]>=3.2,<4"],
+        "redfish": ["sushy>=5.14,<6"],
         "s3": ["boto3>=1.36,<2"],
         "fixture": ["pytest>=8", "openstacksdk>=4", "boto3>=1.36,<2"],
         "test": [
             "psycopg[binary]>=3.2,<4",
             "boto3>=1.36,<2",
+            "sushy>=5.14,<6",
             "pytest>=8",
             "pytest-timeout>=2.3",
             "pytest-xdist>=3.8",
@@ -96,6 +98,7 @@ setup(
             "fake=nova0.host.virt.fake:FakeDriver",
             "lxc=nova0.host.virt.lxc.driver:LxcDriver",
             "uml=nova0.host.virt.uml.driver:UmlDriver",
+            "redfish=nova0.host.virt.redfish.driver:RedfishDriver",
         ],
     },
 )
