@@ -284,6 +284,7 @@ def fault(cloud, row):
     return cloud.store.read(lambda: FaultRow.get(FaultRow.instance_uuid == row.uuid).message)
 
 
+@pytest.mark.covers("S243")
 def test_a_node_is_claimed_whole_and_reused_only_after_its_wipe(cloud):
     assert "does not support this flavor" in fault(cloud, boot(cloud, TINY))
     row = boot(cloud)

@@ -23,7 +23,7 @@ ADDRESS = "10.77.0.55"
 # The tiny guest has no cloud-init, so this script configures the NIC that the config drive names.
 USER_DATA = """#!/bin/sh
 mount -o ro "$(findfs LABEL=config-2)" /mnt
-value() { sed -n "s/.*\\"$1\\": \\"\\([^\\"]*\\)\\".*/\\1/p" /mnt/openstack/latest/network_data.json; }
+value() { grep -o "$1.: .[0-9a-f.:]*" /mnt/openstack/latest/network_data.json | head -n 1 | cut -d'"' -f3; }
 nic=$(grep -l "$(value ethernet_mac_address)" /sys/class/net/*/address | cut -d/ -f5)
 ifconfig "$nic" "$(value ip_address)" netmask "$(value netmask)"
 """
@@ -109,6 +109,7 @@ def create(lab: MetalLab, name: str) -> dict:
     return lab.wait_for_server(name, leaves="BUILD")
 
 
+@pytest.mark.covers("S243")
 @pytest.mark.supports("redfish", "lifecycle", "config_drive")
 def test_a_node_boots_the_image_from_its_disk_answers_ssh_and_is_wiped(lab: MetalLab) -> None:
     rack = lab.rack

@@ -64,6 +64,8 @@ ALLOWED = {
     ("nova0/cli/store/restoring.py", "_put_files"): "moves files that were written whole",
     ("nova0/processes/api_workers/worker.py", "Worker.start"): "no file: the name of the process",
     ("nova0/system/programs.py", "run"): "no file: a program's input, in memory",
+    ("nova0/host/virt/baremetal/driver.py", "BareMetalDriver._deploy"): "a scratch directory for one deploy",
+    ("nova0/host/virt/redfish/boot_iso.py", "build"): "a scratch directory for the ramdisk's packages",
     ("nova0/host/disk/overlay.py", "make"): "renames what qemu-img wrote",
     ("nova0/controller/scheduler/hosts/host_state_cache.py", "HostStateCache._take"): "no file: columns in memory",
     ("nova0/cli/cloud/clouds.py", "merge"): "YAML into memory",
