@@ -63,6 +63,7 @@ nav:
       - how-to/user-mode-linux.md
       - how-to/pci-passthrough.md
       - how-to/vmware.md
+      - how-to/bare-metal.md
       - how-to/write-a-driver.md
   - Reference:
       - reference/commands.md

@@ -98,6 +98,7 @@ setup(
             "fake=nova0.host.virt.fake:FakeDriver",
             "lxc=nova0.host.virt.lxc.driver:LxcDriver",
             "uml=nova0.host.virt.uml.driver:UmlDriver",
+            "ironic=nova0.host.virt.ironic:IronicDriver",
             "redfish=nova0.host.virt.redfish.driver:RedfishDriver",
         ],
     },
