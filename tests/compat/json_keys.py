@@ -326,6 +326,8 @@ def _bare_metal(cli: Scenario) -> None:
         agent.run("join", *joining, "--driver", "tests.baremetal.simulated:SimulatedDriver")
         cli.run("node add one https://bmc.invalid/1 --class small", **agent.environment)
         cli.json("node list", **agent.environment)
+        agent.run("leave", "--purge", "--yes")
+        assert not agent.state.exists(), "The nodes' credentials must be purged too."
     finally:
         agent.remove()
 
