@@ -142,16 +142,11 @@ def openstack_meta_data(instance: Instance, version: str, random_seed: bytes | N
 def network_data(instance: Instance) -> dict[str, Any]:
     """Return network_data.json: one link for each port, one network for each address, and the name servers."""
     links, networks, resolvers = [], list[dict[str, Any]](), dict[str, None]()
-    for port in instance.ports:
-        links.append(
-            {
-                "id": port.tap,
-                "vif_id": port.id,
-                "type": "bridge",
-                "mtu": port.mtu,
-                "ethernet_mac_address": port.mac,
-            }
-        )
+    is_container = instance.image is not None and instance.image.disk_format == "root-tar"
+    for number, port in enumerate(instance.ports):
+        # netplan matches an interface by its permanent MAC address, and the veth of a container has none.
+        identity = {"name": f"eth{number}"} if is_container else {"ethernet_mac_address": port.mac}
+        links.append({"id": port.tap, "vif_id": port.id, "type": "bridge", "mtu": port.mtu, **identity})
         for address in port.addresses:
             networks.append(_network(len(networks), port, address))
             resolvers.update(dict.fromkeys(address.dns))

@@ -31,8 +31,9 @@ PACKAGES = (
     "netplan.io", "isc-dhcp-client", "cloud-init", "cloud-guest-utils", "fdisk", "openssh-server", "qemu-guest-agent",
     "sudo", "locales", "iproute2", "iputils-ping", "ca-certificates", "less", "vim-tiny",
 )  # fmt: skip
+# A container keeps udev, because cloud-init runs udevadm when it configures the network.
 _ONLY_FOR_MACHINES = (
-    "linux-image-cloud-amd64", "grub-pc-bin", "grub-common", "udev", "cloud-guest-utils", "fdisk", "qemu-guest-agent",
+    "linux-image-cloud-amd64", "grub-pc-bin", "grub-common", "cloud-guest-utils", "fdisk", "qemu-guest-agent",
 )  # fmt: skip
 NEEDED = {"mmdebstrap": "mmdebstrap", "mke2fs": "e2fsprogs", "qemu-img": "qemu-utils", "chroot": "coreutils"}
 FILES = {

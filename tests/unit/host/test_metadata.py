@@ -87,6 +87,12 @@ def test_network_data_json_names_links_networks_and_services(instance):
     }
 
 
+def test_network_data_identifies_the_interface_of_a_container_by_name():
+    container = an_instance(image=ImageRef(id="img", name="tiny", size=1, sha512="0", disk_format="root-tar"))
+    [link] = json.loads(tree(container)["openstack/latest/network_data.json"])["links"]
+    assert link["name"] == "eth0" and "ethernet_mac_address" not in link
+
+
 @pytest.mark.covers("S227")
 def test_ec2_form_answers_what_tools_read(instance):
     files = tree(instance)
