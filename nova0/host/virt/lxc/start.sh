@@ -26,6 +26,10 @@ status=0
 # If LXC finds newuidmap, it requires an entry in /etc/subuid even for root.
 setpriv --pdeathsig KILL env PATH=/usr/sbin:/sbin "$(command -v lxc-start)" \
     --foreground --lxcpath "$lxcpath" --name "$name" --rcfile "$PWD/config" "$@" || status=$?
+# LXC does not report this cause. find is used because it does not follow the guest's symbolic links.
+if [ $status != 0 ] && [ -z "$(find "$lxcpath/rootfs" -maxdepth 3 -path '*bin/init')" ]; then
+    echo "the root file system has no /sbin/init"
+fi
 umount "$lxcpath/rootfs"
 if [ -e reboot ]; then exit 75; fi
 exit $status
