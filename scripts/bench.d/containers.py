@@ -89,6 +89,7 @@ def main() -> None:
         lab = MixedLab(switch, None, Path(scratch) / "none", hosts=1, drivers="lxc")
         try:
             lab.start()
+            lab.do("image", "add", image, "--name", "tiny")
             with lab.first.inside():
                 cloud = RealCloud(lab)
                 for number in range(ROUNDS):
