@@ -93,13 +93,13 @@ setup(
             "fake=nova0.host.volumes.fake:FakeVolumeDriver",
         ],
         "nova0.drivers": [
-            "libvirt=nova0.host.virt.libvirt.driver:LibvirtDriver",
-            "vmware=nova0.host.virt.vmware.driver:VMwareDriver",
             "fake=nova0.host.virt.fake:FakeDriver",
-            "lxc=nova0.host.virt.lxc.driver:LxcDriver",
-            "uml=nova0.host.virt.uml.driver:UmlDriver",
             "ironic=nova0.host.virt.ironic:IronicDriver",
+            "libvirt=nova0.host.virt.libvirt.driver:LibvirtDriver",
+            "lxc=nova0.host.virt.lxc.driver:LxcDriver",
             "redfish=nova0.host.virt.redfish.driver:RedfishDriver",
+            "uml=nova0.host.virt.uml.driver:UmlDriver",
+            "vmware=nova0.host.virt.vmware.driver:VMwareDriver",
         ],
     },
 )

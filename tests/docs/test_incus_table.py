@@ -9,9 +9,9 @@ from nova0.cli import main
 PAGE = Path(__file__).parents[2] / "docs/how-to/from-incus.md"
 
 
-def test_twenty_tasks_take_no_more_commands_than_in_incus():
+def test_everyday_tasks_take_no_more_commands_than_in_incus():
     rows = [line.split(" | ")[1:] for line in PAGE.read_text().splitlines() if "`incus " in line]
-    assert len(rows) == 20
+    assert len(rows) == 21
     parser = main.build_parser()
     for row in rows:
         incus, nova0 = (re.findall("`(.*?)`", cell) for cell in row)

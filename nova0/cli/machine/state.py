@@ -19,9 +19,8 @@ _ROLE = ("role.*", "leaving.json*", "outside.json*")  # last: by these an interr
 OURS = (
     *("run", "log", "mesh", "own", "secrets", "tls", "token.key*", "volume.kek", "store.sqlite*"),
     *("standby", "standby.json", "demoted"),
-    *("images", "objects", "build", "instances", "instances-records", "networks", "libvirt", "lxc", "uml", "ssh"),
     *("images", "objects", "build", "instances", "instances-records", "networks", "libvirt", "ssh"),
-    "baremetal",
+    *("lxc", "uml", "baremetal"),
     *("kvm.json*", "host-options.json*", "fake-guests.*", "fake-networks.*", "exposed-ports.*", "underlay"),
     *("volumes", "volume-records", "volume-exports", "volume-connectors", "volume-copies", "volume-tls"),
     *_ROLE,

@@ -68,7 +68,7 @@ class UmlDriver(SupervisedDriver):
     def open(self) -> list[str]:
         notes = super().open()
         with self.step("reading the version of User-Mode Linux"):
-            found = re.search(r"\d+\.\d+(\.\d+)?", machine.run("linux.uml", "--version"))
+            found = re.search(r"\d{1,4}\.\d{1,4}(\.\d{1,4})?", machine.run("linux.uml", "--version"))
         self._version = found[0] if found else "0"
         return notes
 
