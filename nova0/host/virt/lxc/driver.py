@@ -55,7 +55,12 @@ class LxcDriver(SupervisedDriver):
             Operation.SERIAL_CONSOLE,
         ),
     )
-    packages: ClassVar[dict[str, str]] = {"lxc-start": "lxc", "mke2fs": "e2fsprogs", "setpriv": "util-linux"}
+    packages: ClassVar[dict[str, str]] = {
+        "lxc-start": "lxc",
+        "mke2fs": "e2fsprogs",
+        "mount": "mount",
+        "setpriv": "util-linux",
+    }
     first_id: ClassVar[int] = 0x7000_0000  # Neither systemd nor useradd allocates IDs this high.
     ids_per_guest: ClassVar[int] = config.IDS
     _version = "0"
