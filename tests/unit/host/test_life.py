@@ -377,13 +377,13 @@ def test_describing_again_changes_what_is_told_and_nothing_else(host, compute, r
 
 
 @pytest.mark.parametrize(
-    ("setting", "said"), [("network_driver", "use auto, linux or none"), ("compute_driver", "uml")]
+    ("setting", "said"), [("network_driver", "use auto, linux or none"), ("compute_driver", "hyperv")]
 )
 def test_a_host_that_cannot_be_says_why(lab, setting, said):
     from nova0.mesh.errors import MeshError
 
     with pytest.raises(MeshError, match=said):
-        lab.host("lab9", **{setting: "uml"})
+        lab.host("lab9", **{setting: "hyperv"})
 
 
 def test_a_state_directory_that_cannot_be_names_the_option(lab):
