@@ -22,7 +22,7 @@ def test_what_keeps_a_host_from_starting_is_told_before_the_token_is_spent(first
     join = ("join", "-", "--daemon", "--host", "two")
     for words, more, named in (
         (("--driver", "nosuch.module:Driver"), {}, "nosuch.module:Driver"),
-        (("--driver", "vmwareapi"), {}, "use fake, libvirt"),
+        (("--driver", "vmwareapi"), {}, "use fake, ironic, libvirt"),
         (("--fake",), {"NOVA0_MESH__LISTEN": "192.0.2.9"}, "192.0.2.9 is not an address of this machine"),
         (("--fake",), {"NOVA0_MESH__METRICS_LISTEN": f"127.0.0.1:{first.port}"}, "metrics_listen"),
         (("--fake",), {"NOVA0_STATE_PATH": str(second.state / ("long" * 25))}, "too long for a socket path"),
