@@ -104,5 +104,5 @@ def test_its_options_are_shown_with_all_others(nova0):
 
 
 def test_a_wrong_name_is_answered_with_its_name_too(on_path, tmp_path):
-    with pytest.raises(DriverError, match=r"compute_driver=proces: no such driver: use fake, libvirt, process, "):
+    with pytest.raises(DriverError, match=r"compute_driver=proces: no such driver: use fake, .*lxc, process, "):
         load_driver("proces", "lab1", "c1", tmp_path)
