@@ -182,9 +182,12 @@ def test_flavors_and_networks_are_managed(nova0, demo):
 
 
 def test_rebalance_moves_servers_only_when_confirmed(nova0, demo, admin):
-    nova0("flavor add big --cpus 8 --memory 60G --disk 1G")
+    # A fake guest uses 40 to 60 % of its memory. If the locked one used the most, a second move could be correct.
+    nova0("flavor add big --cpus 8 --memory 72G --disk 1G")
+    nova0("flavor add medium --cpus 8 --memory 48G --disk 1G")
     admin.ask("PUT", "compute", f"/os-quota-sets/{demo.project_id}", json={"quota_set": {"cores": -1, "ram": -1}})
-    ids = {name: nova0(f"launch tiny {name} --flavor big --host fake1 --json")["id"] for name in ("a", "b", "locked")}
+    sizes = {"a": "big", "b": "big", "locked": "medium"}
+    ids = {name: nova0(f"launch tiny {name} --flavor {size} --host fake1 --json")["id"] for name, size in sizes.items()}
     demo.post("compute", f"/servers/{ids['locked']}/action", {"lock": None})
     nova0("drain fake3")
     first, second, third = nova0("hosts --json")
