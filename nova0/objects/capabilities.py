@@ -1,4 +1,4 @@
-"""What a virt driver can do. Hosts report it, and the scheduler and the API read it."""
+"""Defines the capabilities of a virt driver. Hosts report them, and the scheduler and the API read them."""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ class NodeState(StrEnum):
 
 
 class Enrolment(msgspec.Struct, frozen=True, kw_only=True):
-    """How an agent reaches a machine. Only the agent's state directory stores it."""
+    """Holds the connection settings of a machine. They are stored only in the agent's state directory."""
 
     name: PathPart
     url: NodeUrl  # It names a Redfish system or an Ironic node.

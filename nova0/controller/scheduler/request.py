@@ -34,7 +34,7 @@ class Group(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DriverNeeds(NamedTuple):
-    """What a server requires of a host's driver."""
+    """Lists the driver capabilities that a server requires."""
 
     vm_mode: str
     disk_format: str  # It is empty if the root disk is a volume.

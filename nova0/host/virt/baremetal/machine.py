@@ -29,7 +29,7 @@ class MachineError(Exception):
 
 
 class Facts(msgspec.Struct, frozen=True, kw_only=True):
-    """What a machine reports about itself. Build it with `msgspec.convert`, which validates the values."""
+    """Describes the hardware that a machine reports. Build it with `msgspec.convert`, which validates the values."""
 
     id: Annotated[Name, msgspec.Meta(min_length=1)]  # It is the same under every address of the machine.
     macs: Annotated[tuple[Mac, ...], msgspec.Meta(max_length=256)]

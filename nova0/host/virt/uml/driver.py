@@ -121,7 +121,7 @@ class UmlDriver(SupervisedDriver):
         return [f"the guest has no network, because its tap {tap} was deleted" for tap in taps]
 
     def attach_interface(self, instance: Instance, port: Port) -> None:
-        """Accept only a port that the guest was defined with, which the host offers again after `mend`."""
+        """Refuse new ports. Accept an existing port, because the host attaches it again after recreating its tap."""
         if not any(f":{port.tap}," in word for word in self.guest(instance.uuid).definition.command):
             super().attach_interface(instance, port)
 
