@@ -14,9 +14,10 @@ from msgspec.structs import replace
 from nova0.host.virt.driver import GuestDisks
 from nova0.host.virt.driver_loader import load_driver
 from nova0.host.virt.supervised import machine
-from nova0.objects.errors import DriverError, ImageUnusable
+from nova0.objects.errors import DriverError, ImageUnusable, NotSupported
 from nova0.objects.flavor import Flavor
 from nova0.objects.states import ConsoleKind, PowerState
+from tests.unit.host import lab
 from tests.unit.virt.driver_contract import DriverContract, an_instance
 from tests.vm.guests import wait_for
 from tests.waiting import wait_until
@@ -159,3 +160,13 @@ class TestUml(Supervised):
         instance = replace(self.instance(), flavor=replace(FLAVOR, vcpus=2))
         with pytest.raises(DriverError, match="only one CPU"):
             driver.define(instance, self.disks(instance, tmp_path))
+
+    def test_a_deleted_tap_is_reported_and_only_its_port_can_be_attached(self, driver, tmp_path):
+        [port] = lab.an_instance().ports
+        instance = replace(self.instance(), ports=(port,))
+        driver.define(instance, self.disks(instance, tmp_path))
+        [problem] = driver.mend(instance.uuid, [port.tap])
+        assert "no network" in problem and port.tap in problem
+        driver.attach_interface(instance, port)
+        with pytest.raises(NotSupported, match="the uml driver cannot attach an interface"):
+            driver.attach_interface(instance, replace(port, id="0badc0de-1111-4222-8333-444444444444"))
