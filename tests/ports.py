@@ -4,8 +4,9 @@ import random
 import socket
 from collections import deque
 
-# The kernel takes the ports of outgoing connections from 32768 up, so none of them can take one of these.
-PORTS = range(20000, 32000)
+# The kernel takes the ports of outgoing connections from 32768 up, and `nova0 expose` takes ports from 20000 up without
+# a reservation. Neither reaches this range.
+PORTS = range(21000, 32000)
 _reservations = deque()
 MAX_RESERVATIONS = 64
 
