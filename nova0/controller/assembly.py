@@ -13,6 +13,7 @@ import peewee
 from gevent.event import Event
 from gevent.pool import Pool
 
+from nova0.controller.cells.parent.monitor import Monitor
 from nova0.controller.changes.batch import ADMINS, change
 from nova0.controller.compute.consoles.streams import ConsoleStreams
 from nova0.controller.compute.metrics import ServerMetrics
@@ -82,6 +83,7 @@ class Controller:
         self.removals = Removals(self.context)
         self.auto_evacuation = AutoEvacuation(self.context)
         self.upkeep = Upkeep(store, state_dir)
+        self.cells = Monitor(store, state_dir)
         self.metrics = ServerMetrics(store, bus, self.liveness.alive)
         self.services = self.context.services = Services(
             store=store,
@@ -113,9 +115,11 @@ class Controller:
         self.engine.start()
         self.upkeep.start()
         self.metrics.start()
+        self.cells.start()
 
     def stop(self, timeout_s: float = 5.0) -> None:
         """Steps of operations under way get `timeout_s` to end; the others are taken up after the next start."""
+        self.cells.stop()
         self.metrics.stop()
         self.upkeep.stop()
         self.removals.stop()

@@ -2,6 +2,7 @@
 
 import json
 import os
+import ssl
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -77,10 +78,12 @@ class FakeGuests:
 class Http:
     """A client of one cloud with one token; answers are requests.Response."""
 
-    def __init__(self, url: str, token: str | None = None, project_id: str = "", user_id: str = "") -> None:
+    def __init__(
+        self, url: str, token: str | None = None, project_id: str = "", user_id: str = "", ca: str = ""
+    ) -> None:
         self.url, self.token, self.project_id, self.user_id = url, token, project_id, user_id
         self.session = requests.Session()
-        self.session.trust_env = False
+        self.session.trust_env, self.session.verify, self.ca = False, ca or True, ca
 
     def __call__(self, method: str, path: str, **more: Any) -> requests.Response:
         headers = {"X-Auth-Token": self.token} if self.token else {}
@@ -136,7 +139,7 @@ class Cloud:
             assert answer.status_code == 201, answer.text
             token = answer.json()["token"]
             self._kept[key] = Http(
-                self.url, answer.headers["X-Subject-Token"], token["project"]["id"], token["user"]["id"]
+                self.url, answer.headers["X-Subject-Token"], token["project"]["id"], token["user"]["id"], self.nobody.ca
             )
         return self._kept[key]
 
@@ -175,7 +178,7 @@ class Cloud:
 
 
 @contextmanager
-def served(file: Path, state_dir: Path) -> Iterator[Cloud]:
+def served(file: Path, state_dir: Path, tls: ssl.SSLContext | None = None) -> Iterator[Cloud]:
     """The real controller on that store, on a bus inside this process, its APIs on a free port."""
     with ExitStack() as ended:
         store, net = stores.open_store(file), LocalNet(timers=False)
@@ -189,10 +192,10 @@ def served(file: Path, state_dir: Path) -> Iterator[Cloud]:
         bus.start()
         controller.start()
         ended.callback(controller.stop, timeout_s=0)
-        server = serve(make_app(controller.services), "127.0.0.1", 0)
+        server = serve(make_app(controller.services), "127.0.0.1", 0, tls)
         ended.callback(server.stop, within_s=0)
-        url = controller.services.public_url = f"http://127.0.0.1:{server.port}"
-        yield Cloud(url, conductor, net, Http(url))
+        url = controller.services.public_url = f"{'https' if tls else 'http'}://127.0.0.1:{server.port}"
+        yield Cloud(url, conductor, net, Http(url, ca=str(state_dir / "tls/ca.pem") if tls else ""))
 
 
 def image_row(name: str, **columns: Any) -> str:

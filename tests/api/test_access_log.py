@@ -69,3 +69,8 @@ def test_what_may_be_a_secret_is_not_shown(noted, line):
 def test_ids_and_filters_are_shown(noted):
     line = "GET /v2.1/servers/01234567-89ab-cdef-0123-456789abcdef?name=web&limit=5 HTTP/1.1"
     assert line in noted(line=line)[0]
+
+
+def test_the_polls_of_a_parent_do_not_fill_the_log(noted):
+    assert noted(known=True, line="POST /nova0/v1/uplink/state HTTP/1.1") == []
+    assert len(noted(known=True, line="POST /nova0/v1/uplink/comparison HTTP/1.1")) == 1

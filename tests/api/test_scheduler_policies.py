@@ -475,14 +475,12 @@ def test_a_filter_that_does_not_exist_ends_the_start_in_one_line(tmp_path):
 # what is not there yet
 
 
-@pytest.mark.covers("S165")
-def test_what_is_not_there_says_so_and_changes_nothing(cloud):
+def test_an_unknown_cell_or_zone_is_refused_and_changes_nothing(cloud):
     lab = cloud()
     body = {"name": "s", "flavorRef": lab.flavor(), "imageRef": lab.images["plain"], "networks": "none"}
-    for hint in ({"target_cell": "east"}, {"different_cell": ["west"]}):
+    for hint in ({"target_cell": "east"}, {"different_cell": ["local"]}):
         answer = lab.cloud.admin.post("/v2.1/servers", {"server": body, "os:scheduler_hints": hint}, version="2.37")
-        assert (answer.status_code, "nova0 has one cell" in answer.text) == (501, True)
-        assert next(iter(hint)) in answer.text
+        assert (answer.status_code, next(iter(hint)) in answer.text) == (400, True)
     assert lab.cloud.admin.get("/v2.1/os-cells").status_code == 410
     assert lab.cloud.admin.post("/v2.1/servers", {"server": body | {"availability_zone": "mars"}}).status_code == 400
     assert [one["id"] for one in lab.get("/v2.1/servers?all_tenants=1")["servers"]] == []

@@ -18,6 +18,7 @@ from nova0.config import CONF, declare
 from nova0.controller.api import compute, identity, image, mesh, network, placement, volume
 from nova0.controller.api import nova0 as own
 from nova0.controller.api.aws import routing
+from nova0.controller.api.cells import regions
 from nova0.controller.api.placement.service import PlacementService
 from nova0.controller.api.resource import ROLES, Route, routes_in, routes_of
 from nova0.controller.api.service import Service
@@ -135,6 +136,8 @@ def make_app(services: Services) -> WsgiApp:
         environ["nova0.apis"] = apis
         if api := aws.api_of(environ):
             return aws.serve(api, environ, start_response)
+        if path.startswith("/cells/") and (found := regions.PATH.fullmatch(path)) and found["api"] in enabled:
+            return regions.serve(services, found, environ, start_response)
         for mount, app in mounted:
             if path == mount or path.startswith(mount + "/"):
                 if not mount and aws.names_a_bucket(environ):

@@ -9,7 +9,10 @@ from typing import TYPE_CHECKING, Any
 
 from nova0.controller.api.http import connections
 from nova0.controller.api.http.connections import GaveWay
+from nova0.controller.cells.child import access as parent_access
+from nova0.controller.cells.parent.client import TOKEN_PREFIX
 from nova0.controller.context import RequestContext
+from nova0.controller.db.store import Store
 from nova0.controller.errors import ApiError
 from nova0.controller.identity.access import unauthorized
 from nova0.controller.identity.attempts import Attempt, TooMany
@@ -21,12 +24,14 @@ if TYPE_CHECKING:
 _PARTS_MOST = 12  # of a path that a rule can fit
 
 
-def identify(environ: dict[str, Any], tokens: Tokens, public_url: str) -> Identity:
-    """The holder of X-Auth-Token. ApiError 401 without one, or when it is unknown, expired or taken back."""
+def identify(environ: dict[str, Any], tokens: Tokens, public_url: str, store: Store | None = None) -> Identity:
+    """Return the holder of X-Auth-Token, or raise ApiError 401. With `store`, the holder may be this cell's parent."""
     text = environ.get("HTTP_X_AUTH_TOKEN", "").strip()
     if not text:
         raise unauthorized(public_url)
     try:
+        if store and text.startswith(TOKEN_PREFIX):
+            return parent_access.authenticate(store, text, environ["nova0.path"])
         return tokens.validate(text)
     except TokenInvalid:
         raise unauthorized(public_url) from None

@@ -16,12 +16,16 @@ import msgspec
 
 from nova0 import log
 from nova0.controller.api import authentication, microversion, unimplemented
+from nova0.controller.api.cells import servers as cell_servers
 from nova0.controller.api.error_bodies import SHAPES
 from nova0.controller.api.http import bodies, connections, request_ids
 from nova0.controller.api.microversion import MINIMUM, Version
 from nova0.controller.api.request import Answer, Query, Request
 from nova0.controller.api.resource import Route, at
 from nova0.controller.caller import authorize
+from nova0.controller.cells.child.access import is_parent
+from nova0.controller.cells.parent import lookup
+from nova0.controller.compute.instances import ServerInCell, UnknownServer
 from nova0.controller.context import RequestContext
 from nova0.controller.db.store import StoreDamaged, StoreUnavailable
 from nova0.controller.errors import ApiError
@@ -99,7 +103,7 @@ class Service:
         finally:
             if traces := environ.get("nova0.traces"):
                 status = environ.get("nova0.status", "not answered")
-                traces.end(request_id, "" if status < "400" else status, time.monotonic())
+                traces.end(environ["nova0.request_id"], "" if status < "400" else status, time.monotonic())
 
     def _negotiate(self, environ: dict[str, Any], headers: list[tuple[str, str]]) -> None:
         """Note the microversion that is asked for, and add the headers that tell of it. Raises ApiError."""
@@ -155,14 +159,17 @@ class Service:
         open_to_all = all(one.needs == "public" for one in variants)
         identity = None
         if not open_to_all:
-            identity = authentication.identify(environ, self.tokens, self.services.public_url)
+            identity = authentication.identify(environ, self.tokens, self.services.public_url, self.services.store)
             connections.of(environ).known = True
             asked = environ["REQUEST_METHOD"], environ["nova0.path"]
             authentication.check_access_rules(identity, self.name, *asked, self.services.public_url)
+        global_id = request_ids.global_id(environ.get("HTTP_X_OPENSTACK_REQUEST_ID"))
+        if global_id and is_parent(identity):  # The parent's client looks up the action by the parent's request ID.
+            environ["nova0.request_id"] = global_id
         context = authentication.context_of(
             identity,
             environ["nova0.request_id"],
-            request_ids.global_id(environ.get("HTTP_X_OPENSTACK_REQUEST_ID")),
+            global_id,
             propagation.received(environ.get("HTTP_TRACEPARENT")),
         )
         log.request.set(
@@ -184,7 +191,7 @@ class Service:
                 environ["CONTENT_TYPE"] = "application/json"
             body = bodies.read_json(environ, offered[0].content_types, most)
         chosen, value = _choose(offered, body)
-        if identity is not None and not _only_reads(chosen):
+        if identity is not None and not _only_reads(chosen) and not chosen.path.startswith("/uplink/"):
             self._begin_trace(environ, chosen, context)
         if policy := self.services.policy:
             call = call_name(self.name, chosen.method, chosen.path, chosen.action)
@@ -204,7 +211,21 @@ class Service:
             identity=identity,
             policy_applied=True,
         )
-        return _made(chosen.function(request, **params), at(chosen.success, version) or 200)
+        return _made(self._call(chosen, request, params), at(chosen.success, version) or 200)
+
+    def _call(self, chosen: Route, request: Request, params: dict[str, str]) -> Any:
+        """Call the handler. If the server in the path is in a cell, forward the request to that cell."""
+        try:
+            try:
+                return chosen.function(request, **params)
+            except UnknownServer as error:
+                if error.server_id != params.get("server_id") or not lookup.find_server(self.services, error.server_id):
+                    raise
+            return chosen.function(request, **params)
+        except ServerInCell as error:
+            if error.server.uuid != params.get("server_id"):
+                raise
+            return cell_servers.forward(request, chosen, self.mount, error.server)
 
     def _begin_trace(self, environ: dict[str, Any], chosen: Route, context: RequestContext) -> None:
         """Named by its route: nothing that the client wrote is kept."""

@@ -85,16 +85,29 @@ class Wanted:
     user_data: str | None = None
     personality: list[dict[str, str]] = field(default_factory=list)
     admin_password: str | None = None
+    uuid: str | None = None  # A parent cloud chooses the ID of its server.
+    resource_sites: dict[str, str] = field(default_factory=dict)  # These cells have the resources with these IDs.
+
+
+@dataclass(frozen=True, kw_only=True)
+class CellRoute:
+    """Says that a server may go to a cell. Its networks and volumes are then checked by the site that gets it."""
+
+    target: str  # This is the only site that may get the server, or "".
+    is_pinned: bool  # It is set if the server cannot get one of this cloud's own hosts.
 
 
 def new_password() -> str:
     return "".join(secrets.choice(_UNMISTAKABLE) for _ in range(PASSWORD_LENGTH))
 
 
-def boot(context: RequestContext, wanted: Wanted) -> list[InstanceRow]:
+def boot(context: RequestContext, wanted: Wanted, route: CellRoute | None = None) -> list[InstanceRow]:
     """In a transaction of `Store.write`. Raises BadRequest, Forbidden naming the field."""
     flavor = flavor_for(context, wanted.flavor_id)
     origin, devices = _disks(context, wanted, flavor)
+    for device in devices if route else ():  # The images of new volumes are copied to the cell without another check.
+        if device.get("source_type") == "image":
+            boot_image.ref(device["uuid"], context)
     image = origin if isinstance(origin, ImageRef) else None
     if image:
         check_has_disk(context, flavor, image)
@@ -121,12 +134,13 @@ def boot(context: RequestContext, wanted: Wanted) -> list[InstanceRow]:
             cdrom=Cdrom.for_image(image) if image else None,
             keypair=keypair(context, wanted.key_name),
             files=files(context.project_id, wanted.personality),
-            requested_networks=requested.validate_request(context, wanted.networks, wanted.at_most),
-            security_groups=_security_groups(context, wanted.security_groups),
+            requested_networks=None if route else requested.validate_request(context, wanted.networks, wanted.at_most),
+            security_groups=_security_groups(context, wanted.security_groups, in_cell=bool(route and route.is_pinned)),
             disk_config=_disk_config(wanted, origin),
         )
     )
-    _check_place(spec)
+    if route is None:
+        _check_place(spec)
     expiry.check_of_server(wanted.metadata, {})
     check.metadata_items(context.project_id, len(wanted.metadata))
     count = check.servers_allowed(
@@ -137,7 +151,7 @@ def boot(context: RequestContext, wanted: Wanted) -> list[InstanceRow]:
         vcpus=flavor.vcpus,
         memory_mb=flavor.memory_mb,
     )
-    uuids = [new_id() for _ in range(count)]
+    uuids = [wanted.uuid or new_id() for _ in range(count)]
     group = server_groups.of_hint(spec.hints.get("group"), context)
     if group is not None:
         server_groups.add(group, uuids)
@@ -161,9 +175,13 @@ def boot(context: RequestContext, wanted: Wanted) -> list[InstanceRow]:
             tags=sorted(set(wanted.tags)),
             reservation_id=reservation,
         )
-        volumes.reserve_all(uuid, devices, context, multiattach=wanted.multiattach, bus=hardware.disk_bus)
-        batch = {"batch": reservation, "at_least": min(wanted.at_least, count)} if count > 1 else {}
-        instance_actions.begin("boot", uuid, context, batch)
+        if route:
+            data = {"target": route.target, "networks": wanted.networks or None, "multiattach": wanted.multiattach}
+            instance_actions.begin("cell_boot", uuid, context, data | {"is_admin": context.is_admin})
+        else:
+            volumes.reserve_all(uuid, devices, context, multiattach=wanted.multiattach, bus=hardware.disk_bus)
+            batch = {"batch": reservation, "at_least": min(wanted.at_least, count)} if count > 1 else {}
+            instance_actions.begin("boot", uuid, context, batch)
         rows.append(row)
     return rows
 
@@ -182,6 +200,8 @@ def _disks(
             if not (root := volumes.root_on_volume(flavor, image)):
                 return image, devices
             devices = [root, *devices[1:]]
+    if devices[0].get("uuid") in wanted.resource_sites:  # The cell that has the volume checks it.
+        return RootVolume(), devices
     return volumes.root_of(devices[0], context, beside_image=wanted.names_image), devices
 
 
@@ -297,10 +317,10 @@ def _check_place(spec: ServerSpec) -> None:
         raise BadRequest(f"Compute host {host} could not be found.")
 
 
-def _security_groups(context: RequestContext, asked: tuple[str, ...]) -> list[str]:
-    """Names or ids as asked, without repeats, all of them the project's. None asked: "default"."""
-    if not asked:
-        return ["default"]
+def _security_groups(context: RequestContext, asked: tuple[str, ...], *, in_cell: bool) -> list[str]:
+    """Return the requested names or IDs without repeats, or the default group. A cell may have groups of its own."""
+    if not asked or in_cell:
+        return list(dict.fromkeys(asked)) or ["default"]
     rows = SecurityGroupRow.where("project_id = ?", context.project_id, names=("id", "name"))
     ids, names = set(), []
     for row in rows:

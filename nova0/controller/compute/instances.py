@@ -14,9 +14,10 @@ from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.compute_tables import FaultRow, InstanceRow
 from nova0.controller.db.network_tables import FixedAddressRow, PortRow
 from nova0.controller.db.sql.connection import DATABASE
-from nova0.controller.errors import NotFound
+from nova0.controller.errors import Conflict, NotFound
 
 _GROUP_NAMES = "SELECT id, name FROM security_group WHERE id IN "
+_IN_CELLS = "project_id = ? AND deleted_at IS NULL AND cell IS NOT NULL AND cell_report LIKE ?"
 _ADDRESSES = """
     SELECT device_id, port.id, port.status, port.network_id, network.name, mac_address, ip_address, subnet_id,
     security_groups, (SELECT {joined}(address, ',') FROM floating_ip
@@ -45,12 +46,42 @@ class Address:
         return 6 if ":" in self.ip else 4
 
 
-def get(uuid: str, context: RequestContext, *, deleted: bool = False) -> InstanceRow:
-    """A server of the caller's project (any, for an admin). `deleted`: gone ones too. Raises NotFound."""
+class UnknownServer(NotFound):
+    """This cloud has no record of a server. A user may just have created it in a cell."""
+
+    def __init__(self, uuid: str) -> None:
+        super().__init__(f"Instance {uuid} could not be found.", resource="server")
+        self.server_id = uuid
+
+
+class ServerInCell(Conflict):
+    """A server is in a cell. The Compute API catches this error and forwards the request to that cell."""
+
+    def __init__(self, row: InstanceRow) -> None:
+        message = f"Instance {row.uuid} is in cell {row.cell}, so this request is not supported for it."
+        super().__init__(message, resource="server")
+        self.server = row
+
+
+def get(uuid: str, context: RequestContext, *, deleted: bool = False, in_cell: bool = False) -> InstanceRow:
+    """Return a server of the caller's project, or of any project for an administrator. Raise NotFound otherwise.
+
+    `deleted` accepts a deleted server. Without `in_cell`, a server in a cell raises ServerInCell.
+    """
     row = InstanceRow.one("uuid", uuid)
-    if row is None or (row.deleted_at is not None and not deleted) or not context.can_see(row.project_id):
+    if row is None:
+        raise UnknownServer(uuid)
+    if (row.deleted_at is not None and not deleted) or not context.can_see(row.project_id):
         raise NotFound(f"Instance {uuid} could not be found.", resource="server")
+    if row.cell and row.deleted_at is None and not in_cell:
+        raise ServerInCell(row)
     return row
+
+
+def count_in_cells_with(group_id: str, project_id: str) -> int:
+    """Return how many servers in cells use a security group."""
+    rows = InstanceRow.where(_IN_CELLS, project_id, f"%{group_id}%", names=("cell_report",))
+    return sum(group_id in row.cell_report.security_groups for row in rows)
 
 
 def addresses_of(servers: Iterable[str]) -> dict[str, list[Address]]:
@@ -78,13 +109,15 @@ def addresses_of(servers: Iterable[str]) -> dict[str, list[Address]]:
 
 
 def bare_addresses_of(servers: list[str]) -> list[tuple[str, str]]:
-    """(server, address) of their ports, in no order."""
+    """Return the server and the address for each fixed address of these servers, in no particular order."""
     query: Any = (
         PortRow.select(PortRow.device_id, FixedAddressRow.ip_address)
         .join(FixedAddressRow, on=(FixedAddressRow.port_id == PortRow.id))
         .where(PortRow.device_id.in_(servers))
     )
-    return list(query.tuples())
+    condition = f"cell_report IS NOT NULL AND uuid IN {placeholders(len(servers))}"
+    in_cells = InstanceRow.where(condition, *servers, names=("uuid", "cell_report"))
+    return [*query.tuples(), *((row.uuid, one.ip) for row in in_cells for one in row.cell_report.addresses)]
 
 
 def ports_of(server: str) -> list[PortRow]:

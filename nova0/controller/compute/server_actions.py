@@ -35,7 +35,7 @@ def begin_task(
     kind: str, task: Task, uuid: str, context: RequestContext, body: Any = None, data: dict[str, Any] | None = None
 ) -> OperationRow | None:
     """Record an operation; None where it is under way already. Raises NotFound, Conflict, BadRequest, Forbidden."""
-    row = instances.get(uuid, context)
+    row = instances.get(uuid, context, in_cell=kind in ("delete", "cell_move"))
     preconditions.check(task.name, task.allowed, row, context)
     if task.again and row.task_state == task.state and row.vm_state != VmState.ERROR:
         return None

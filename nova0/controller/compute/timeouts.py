@@ -53,7 +53,7 @@ def act_on_resting(store: Store, vm_state: VmState, seconds: int, action: str) -
 
 def end_long_builds(store: Store, seconds: int) -> str:
     """But for those whose host may be starting them."""
-    due = _older(store, "boot", seconds) & (
+    due = (_older(store, "boot", seconds) | _older(store, "cell_boot", seconds)) & (
         OperationRow.step.is_null() | OperationRow.step.in_(("schedule", "address", "prepare"))
     )
     reason = f"The build took over {seconds} s (instance_build_timeout): see the log of its host"

@@ -280,7 +280,9 @@ def now() -> float:
 def declared() -> list[type[Table]]:
     """Every table there is, for who compares the schema with the code: those of `db` and those that stand in the file
     of their resource."""
-    packages = "db api.network compute.consoles ec2 network network.routing network.wireguard pki placement s3 volume"
+    packages = (
+        "db api.network cells compute.consoles ec2 network network.routing network.wireguard pki placement s3 volume"
+    )
     for package in packages.split():
         list(plugins.modules(f"nova0.controller.{package}"))
     return [table for table in Table.__subclasses__() if table.__module__.startswith("nova0.")]

@@ -10,6 +10,7 @@ from peewee import AutoField, BooleanField, CharField, CompositeKey, FloatField,
 from nova0.controller.changes.publication import TO_ADMINS, TO_EVERYONE, Publication, everyone_if, of_server
 from nova0.controller.db.base_table import JsonField, StructField, Table, new_id, now
 from nova0.controller.db.sql.joined import JoinedField
+from nova0.objects.cell import ServerReport
 from nova0.objects.devices import FirmwareState
 from nova0.objects.flavor import Flavor
 from nova0.objects.server_spec import ServerSpec
@@ -117,6 +118,12 @@ class InstanceRow(Table):
     shelved_image_id = CharField(null=True)
     encrypted_password = TextField(null=True)  # base64
     bandwidth = JsonField(null=True, of=dict)  # see `notifications/usage.py`
+    cell = CharField(null=True)  # A server in a cell has no host. See `cells/DESIGN.md` for the next columns.
+    cell_generation = IntegerField(default=0)
+    cell_report = StructField(ServerReport, null=True)
+    cell_digest = CharField(null=True)
+    cell_updated_at = FloatField(null=True)
+    unreachable_cell = CharField(null=True)
 
     publishes = (Publication("servers", id="uuid", ignored_columns=("bandwidth",), on_delete=False),)
 
@@ -127,6 +134,12 @@ class InstanceRow(Table):
     def create(cls, **columns: Any) -> Self:
         """As every table's, with the columns that repeat values of the spec."""
         return super().create(**columns | spec_columns(columns["spec"]))
+
+    @property
+    def cell_name(self) -> str:
+        """Return the cell of a server that is known to be in one."""
+        assert self.cell is not None
+        return self.cell
 
     @property
     def shown_spec(self) -> ServerSpec:
@@ -142,6 +155,9 @@ _PAGE = (InstanceRow.created_at, InstanceRow.uuid)
 InstanceRow.add_index(InstanceRow.deleted_at, where=InstanceRow.deleted_at.is_null(False))
 InstanceRow.add_index(*_PAGE, where=_LIVING, name="instance_page")
 InstanceRow.add_index(InstanceRow.project_id, *_PAGE, where=_LIVING, name="instance_page_of_project")
+InstanceRow.add_index(
+    InstanceRow.cell, InstanceRow.uuid, where=InstanceRow.cell.is_null(False), name="instance_in_cell"
+)
 
 
 def spec_columns(spec: ServerSpec) -> dict[str, Any]:

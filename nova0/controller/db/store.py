@@ -80,6 +80,7 @@ class Topic(Enum):
     IMAGES = "images"  # one was deleted, and its bytes are still there
     ROUTERS = "routers"  # what hosts build of one has changed; with its id
     EXPOSED = "exposed"  # the exposed ports that a host must know of have changed; with its name
+    CELLS = "cells"  # A cell was added or removed.
     CHANGES = "changes"  # clients must read something again; with a `changes.batch.change`, or None for anything
 
 
@@ -95,6 +96,11 @@ def after_commit(callback: Callable[[], None]) -> None:
 def notify(topic: Topic, value: str | None = None) -> None:
     """In a closure of `write`: `Store.publish` after the commit."""
     after_commit(partial(_running.get()[0].publish, topic, value))
+
+
+def steady_now() -> float:
+    """Return the time of the store's steady clock. Call it inside a transaction."""
+    return _running.get()[0].clock.now()
 
 
 def changes_wanted() -> bool:

@@ -6,6 +6,7 @@ from __future__ import annotations
 import re
 from typing import Any
 
+from nova0.controller.cells import topology
 from nova0.controller.db.identity_tables import CatalogServiceRow, EndpointRow, RegionRow
 from nova0.controller.identity.catalog_ids import id_of
 from nova0.controller.services import Services
@@ -21,13 +22,19 @@ SERVICES = (
     ("volumev3", "cinderv3", "/volume/v3"),  # the same, by the name that older clients look for
 )
 INTERFACES = ("public", "internal", "admin")
+_OF_SITES = ("network", "block-storage", "volumev3")
 
 PLACEHOLDER = re.compile(r"[$%]\((project_id|tenant_id|user_id)\)s")  # in a URL
 
 
 def regions(own: str) -> list[dict[str, Any]]:
     added = [_shown(row) for row in RegionRow.where("id != ? ORDER BY id", own)]
-    return [{"id": own, "description": "", "parent_region_id": None}, *added]
+    cells = [
+        {"id": site.path, "description": f"Cell {site.path}", "parent_region_id": site.path.rpartition("/")[0] or own}
+        for site in topology.sites_below()
+        if all(site.path != one["id"] for one in added)
+    ]
+    return [{"id": own, "description": "", "parent_region_id": None}, *cells, *added]
 
 
 def services() -> list[dict[str, Any]]:
@@ -52,7 +59,24 @@ def endpoints(ours: Services) -> list[dict[str, Any]]:
         for interface in INTERFACES
     ]
     added = [_shown(row) for row in EndpointRow.where("TRUE ORDER BY id")]
-    return [one | {"region": one["region_id"]} for one in own + added]
+    return [one | {"region": one["region_id"]} for one in own + _of_cells(ours) + added]
+
+
+def _of_cells(ours: Services) -> list[dict[str, Any]]:
+    """Return the public endpoints of each cell's region. Only networks and volumes differ from this cloud's region."""
+    return [
+        {
+            "id": id_of(kind, "public", site.path),
+            "service_id": id_of(kind),
+            "interface": "public",
+            "region_id": site.path,
+            "url": ours.url(f"/cells/{site.path.replace('/', '/cells/')}{path}" if kind in _OF_SITES else path),
+            "enabled": True,
+        }
+        for site in topology.sites_below()
+        for kind, _, path in SERVICES
+        if kind != "placement"
+    ]
 
 
 def catalog(ours: Services, user_id: str, project_id: str | None) -> list[dict[str, Any]]:

@@ -15,8 +15,10 @@ from nova0.objects.backup import Item, SavedServer, SavedVolume
 from nova0.objects.errors import CaptureInterrupted, RecoveryRefused
 from nova0.objects.states import PowerState
 
-# The disk of a shelved and offloaded server is an image, which is backed up with the controller.
+# The disk of a shelved and offloaded server is an image, which is backed up with the controller. A cell backs up
+# its servers itself.
 _SERVERS = "deleted_at IS NULL AND launched_at IS NOT NULL AND vm_state NOT IN ('soft-delete', 'shelved_offloaded')"
+_SERVERS += " AND cell IS NULL"
 _VOLUMES = f"project_id <> '{NO_PROJECT}' AND status NOT IN ('creating', 'downloading', 'deleting')"
 
 

@@ -107,6 +107,7 @@ ALLOWED = {
     ("nova0/cli/servers/adding_images.py", "_nameless"): "a file without a name, which is gone with its process",
     ("nova0/replica/store_copy.py", "Files.write_blocks"): "the spare file, which is used only if its digest matches",
     ("nova0/replica/store_copy.py", "Files.finish"): "the spare file, which is used only if its digest matches",
+    ("nova0/controller/cells/image_files.py", "_write_at"): "a partial image, which is used only if its hash matches",
     ("nova0/cli/cluster/promotion.py", "_install"): "it copies into a file of atomic_file",
     ("nova0/controller/failover/election.py", "Election._exit"): "a line on standard error",
     ("nova0/processes/failover/leadership.py", "FailoverProcess._or_exit"): "a line on standard error",

@@ -7,6 +7,7 @@ from typing import Any
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.cells import topology
 from nova0.controller.hosts import compute_services, zones
 from nova0.controller.hosts.compute_services import COMPUTE, Service
 
@@ -17,14 +18,22 @@ _LISTED_RESPONSE = {"availabilityZoneInfo": [{"zoneName": object, "zoneState": {
 def listed(request: Request) -> dict[str, Any]:
     by_zone = _by_zone(_services(request))
     by_zone.pop(zones.INTERNAL, None)
-    return {"availabilityZoneInfo": [_zone(name, several, None) for name, several in by_zone.items()]}
+    own = [_zone(name, several, None) for name, several in by_zone.items()]
+    return {"availabilityZoneInfo": own + _cells(request, None)}
 
 
 @route("GET", "/os-availability-zone/detail", needs="admin", returns={"availabilityZoneInfo": object})
 def detailed(request: Request) -> dict[str, Any]:
     by_zone = _by_zone(_services(request))
-    shown = [_zone(name, several, _hosts(several)) for name, several in by_zone.items()]
+    shown = [_zone(name, several, _hosts(several)) for name, several in by_zone.items()] + _cells(request, {})
     return {"availabilityZoneInfo": sorted(shown, key=lambda one: one["zoneName"])}
+
+
+def _cells(request: Request, hosts: dict[str, Any] | None) -> list[dict[str, Any]]:
+    return [
+        {"zoneName": site.path, "zoneState": {"available": site.is_up and site.is_enabled}, "hosts": hosts}
+        for site in request.store.read(topology.sites_below)
+    ]
 
 
 def _services(request: Request) -> list[Service]:

@@ -10,7 +10,7 @@ from nova0.controller.errors import Gone
 
 _REMOVED = {  # collection -> what took its place
     "os-agents": "nothing",
-    "os-cells": "nothing: this cloud has one cell",
+    "os-cells": "/nova0/v1/cells",
     "os-certificates": "/nova0/v1/certificates, except for creating one and showing the root",
     "os-cloudpipe": "nothing",
     "os-fixed-ips": "the network service",

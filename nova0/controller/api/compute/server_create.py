@@ -12,7 +12,7 @@ from nova0.controller.api.resource import route
 from nova0.controller.compute import block_devices, create
 from nova0.controller.compute.create import Wanted
 from nova0.controller.compute.service import servers as service
-from nova0.controller.errors import BadRequest, Unimplemented
+from nova0.controller.errors import BadRequest
 from nova0.controller.formats import validation as v
 
 _CREATE_SERVERS_RESPONSE = ({"reservation_id": object}, {"server": object})
@@ -63,12 +63,6 @@ def _wanted(request: Request) -> Wanted:
     )
     networks = body.get("networks")
     hints = request.body.get("os:scheduler_hints") or request.body.get("OS-SCH-HNT:scheduler_hints") or {}
-    for name in ("target_cell", "different_cell"):
-        if name in hints:
-            raise Unimplemented(
-                f"The scheduler hint {name} is not supported, because nova0 has one cell and cannot place servers in "
-                "other clouds."
-            )
     return Wanted(
         name=body["name"].strip(),
         hostname=body.get("hostname"),

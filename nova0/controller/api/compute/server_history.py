@@ -12,7 +12,7 @@ from nova0.controller.api.compute.views import times
 from nova0.controller.api.compute.views.server import host_id
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.compute import instances
+from nova0.controller.compute import instances, server_actions
 from nova0.controller.db.compute_tables import ActionEventRow, ActionRow, InstanceRow
 from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.formats import validation as v
@@ -30,7 +30,7 @@ def listed(request: Request, server_id: str) -> dict[str, Any]:
     limit = paging.limit_of(request.query) if paged else paging.MAX_LIMIT
 
     def closure() -> list[ActionRow]:
-        instances.get(server_id, request.context, deleted=request.at_least("2.21"))
+        _get_server(request, server_id)
         query = ActionRow.select().where(ActionRow.instance_uuid == server_id)
         changed = fn.COALESCE(ActionRow.updated_at, ActionRow.start_time)
         since, before = request.query.get("changes-since"), request.query.get("changes-before")
@@ -54,8 +54,8 @@ def listed(request: Request, server_id: str) -> dict[str, Any]:
 @route("GET", PATH + "/<request_id>", needs="reader", returns={"instanceAction": object})
 def show(request: Request, server_id: str, request_id: str) -> dict[str, Any]:
     def closure() -> tuple[ActionRow, list[ActionEventRow], InstanceRow]:
-        server = instances.get(server_id, request.context, deleted=request.at_least("2.21"))
         row = _named(server_id, request_id)
+        server = _get_server(request, server_id, has_action=row is not None)
         if row is None:
             raise NotFound(f"Action {request_id} not found")
         events = ActionEventRow.select().where(ActionEventRow.action_id == row.id).order_by(ActionEventRow.id.desc())
@@ -68,6 +68,14 @@ def show(request: Request, server_id: str, request_id: str) -> dict[str, Any]:
     # Shown to the server's owner at every version: openstackclient can't do without, and traces are not in it.
     view["events"] = [_event(request, event, server) for event in events]
     return {"instanceAction": view}
+
+
+def _get_server(request: Request, server_id: str, *, has_action: bool = False) -> InstanceRow:
+    """Return a server. Its cell answers instead, unless this cloud has the action or is working on the server."""
+    server = instances.get(server_id, request.context, deleted=request.at_least("2.21"), in_cell=True)
+    if server.cell_report and not (has_action or server_actions.unfinished(server_id)):
+        raise instances.ServerInCell(server)
+    return server
 
 
 def _redacted(request: Request, rows: list[ActionRow]) -> list[ActionRow]:

@@ -178,12 +178,14 @@ def _status(request: Request, conditions: list[Any], deleted: bool | None) -> bo
         either = None
         evicted = list(request.services.hosts.evicted())
         elsewhere = I.host.is_null() | I.host.not_in(evicted) | I.vm_state.not_in(AT_ITS_HOST)
+        reachable = I.unreachable_cell.is_null()
         unsettled = (I.vm_state == VmState.ERROR) & (I.task_state == TaskState.MIGRATING)  # shown as ERROR
         for status in several:
-            if status == "UNKNOWN" and evicted:
-                either = ~elsewhere if either is None else either | ~elsewhere
+            if status == "UNKNOWN":
+                one = ~reachable | ~elsewhere if evicted else ~reachable
+                either = one if either is None else either | one
             if of_task := [task for task, shown in STATUS_OF_TASK.items() if shown == status]:
-                one = I.task_state.in_(of_task) & ~unsettled
+                one = I.task_state.in_(of_task) & ~unsettled & reachable
                 either = one if either is None else either | one
             vm_state, tasks = _STATES.get(status, (None, None))
             if vm_state is None:
@@ -192,8 +194,10 @@ def _status(request: Request, conditions: list[Any], deleted: bool | None) -> bo
                 if not request.context.is_admin:
                     raise Forbidden("Only administrators may list deleted instances")
                 deleted = None if deleted is False else deleted
-            one = (I.vm_state == vm_state) & (
-                I.task_state.is_null() | I.task_state.not_in(list(STATUS_OF_TASK)) | unsettled
+            one = (
+                (I.vm_state == vm_state)
+                & reachable
+                & (I.task_state.is_null() | I.task_state.not_in(list(STATUS_OF_TASK)) | unsettled)
             )
             if evicted:  # those are shown as UNKNOWN
                 one = one & elsewhere

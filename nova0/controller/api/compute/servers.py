@@ -41,7 +41,7 @@ def show(request: Request, server_id: str) -> dict[str, Any]:
     """What is about to be done is waited for, unless the request says `Prefer: wait=0`."""
 
     def closure() -> tuple[InstanceRow, views.Gathered, float | None]:
-        row = instances.get(server_id, request.context)
+        row = instances.get(server_id, request.context, in_cell=True)
         return row, views.gather(request, [row], one=True), long_poll.began(row)
 
     row, known, began = request.store.read(closure)

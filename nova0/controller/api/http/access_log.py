@@ -12,6 +12,7 @@ LOG = logging.getLogger("nova0.api.access")
 BURST, PER_S = 100.0, 5.0  # lines of strangers at one address; the next line says how many were left out
 ADDRESSES_MOST = 4096
 SHOWN_MOST = 512  # characters of a request line
+CELL_POLL = "POST /nova0/v1/uplink/state "  # A parent repeats this request every two seconds, also while idle.
 
 _SECRET_FIELD = re.compile(
     r"(?i)([?&][^=?&\s]{0,64}(?:pass|secret|token|auth|key|data|credential|signature)[^=?&\s]{0,64}=)[^&\s]*"
@@ -28,7 +29,7 @@ class AccessLog:
 
     def note(self, connection: Connection, request_line: str, status: int, size: int, took_ms: float) -> None:
         """`size`: bytes of the answer."""
-        if not LOG.isEnabledFor(logging.INFO):
+        if not LOG.isEnabledFor(logging.INFO) or (status == 200 and request_line.startswith(CELL_POLL)):
             return
         left_out = 0 if connection.known else self._left_out(connection.address)
         if left_out < 0:

@@ -9,6 +9,9 @@ from nova0.controller import errors
 from nova0.controller.api.compute.schemas.server import HINTS
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.cells import paths, routing, topology
+from nova0.controller.cells.parent import selection
+from nova0.controller.cells.tables import CellRow
 from nova0.controller.compute import boot_image, flavors
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import ApiError, BadRequest
@@ -35,6 +38,7 @@ _EXPLAIN_RESPONSE = {
     "hosts": object,
     "filters": [{"name": object, "left": object, "removed": object, "lack": object}],
     "order": [{"host": object, "sum": object, "weights": dict}],
+    "cells": (dict, None),
 }
 
 
@@ -53,7 +57,26 @@ def explain(request: Request) -> dict[str, Any]:
         raise ApiError(501, error.message) from error
     except NoValidHost as error:
         raise ApiError(404, error.message) from error
-    return view(trace)
+    return view(trace) | {"cells": _cell_ranking(request, asked)}
+
+
+def _cell_ranking(request: Request, asked: scheduling.Request) -> dict[str, Any] | None:
+    """Return the choice of a cell, which precedes the choice of a host. Return None if this cloud has no cells."""
+    if not request.store.read(CellRow.all):
+        return None
+    is_local = asked.forced_host or asked.wanted_host or any(name in asked.hints for name in routing.HOST_HINTS)
+    has_own_zone = asked.zone and not request.store.read(lambda: topology.find_site(asked.zone))
+    target = paths.LOCAL if is_local or has_own_zone else paths.parse(str(asked.hints.get("target_cell", "")))
+    alive = topology.alive_hosts(request.services)
+    ranking = request.store.read(lambda: selection.rank(selection.Request(asked, target), alive))
+    return {
+        "sites": ranking.sites,
+        "filters": [{"name": name, "removed": removed} for name, removed in ranking.removed.items()],
+        "order": [
+            {"cell": name, "sum": sum(ranking.weights[name].values()), "weights": ranking.weights[name]}
+            for name in ranking.order
+        ],
+    }
 
 
 @route("GET", "/schedule/load", needs="admin", query={"since": _NUMBER, "marker": _NUMBER}, query_strict="2.1")

@@ -9,6 +9,7 @@ import msgspec
 from nova0.controller.api.nova0 import redundancy
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.cells.tables import CellRow
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.hosts import host_records, privacy
 from nova0.objects.host import INCOMPATIBLE_VERSION, Trouble
@@ -41,7 +42,18 @@ def index(request: Request) -> dict[str, Any]:
                 one.update({key: privacy.redact(one[key], names) for key in ("host", "what", "remedy")})
         return seen
 
-    return {"troubles": [*_incompatible_hosts(request), *_redundancy_problems(request), *request.store.read(closure)]}
+    of_cloud = [*_incompatible_hosts(request), *_redundancy_problems(request), *_unreachable_cells(request)]
+    return {"troubles": [*of_cloud, *request.store.read(closure)]}
+
+
+def _unreachable_cells(request: Request) -> list[dict[str, Any]]:
+    cells = request.store.read(CellRow.all) if request.context.is_admin else []
+    remedy = "check the link and the site's controller; see `nova0 cell list`"
+    return [
+        {"host": f"cell {cell.name}", "what": f"the cell is unreachable ({cell.error})", "remedy": remedy, "server": ""}
+        for cell in cells
+        if not cell.is_up
+    ]
 
 
 def _incompatible_hosts(request: Request) -> list[dict[str, Any]]:

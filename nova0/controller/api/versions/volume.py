@@ -11,15 +11,16 @@ from nova0.controller.api.volume.service import MAXIMUM, MINIMUM
 
 @route("GET", "/", needs="public", success=300, returns={"versions": list})
 def every_version(request: Request) -> dict[str, Any]:
-    return _document(request)
+    return document(request.services.url("/volume"))
 
 
 @route("GET", "/", needs="public", since=str(MINIMUM), until="3.999", returns={"versions": list})
 def this_version(request: Request) -> dict[str, Any]:
-    return _document(request)
+    return document(request.services.url("/volume"))
 
 
-def _document(request: Request) -> dict[str, Any]:
+def document(root: str) -> dict[str, Any]:
+    """Return the version list of the API at the URL `root`."""
     media = {"base": "application/json", "type": "application/vnd.openstack.volume+json;version=3"}
     version = {
         "id": "v3.0",
@@ -27,7 +28,7 @@ def _document(request: Request) -> dict[str, Any]:
         "version": str(MAXIMUM),
         "min_version": str(MINIMUM),
         "updated": "2023-08-31T00:00:00Z",
-        "links": [{"rel": "self", "href": request.services.url("/volume/v3/")}],
+        "links": [{"rel": "self", "href": f"{root}/v3/"}],
         "media-types": [media],
     }
     return {"versions": [version]}

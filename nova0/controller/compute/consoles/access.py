@@ -12,6 +12,7 @@ import gevent
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
+from nova0.controller.cells.parent import streams
 from nova0.controller.compute import driver_support, instances, preconditions
 from nova0.controller.compute.console import HostDoesNotAnswer
 from nova0.controller.compute.consoles import tokens
@@ -92,9 +93,7 @@ declare(
 def address(services: Services, uuid: str, context: RequestContext, protocol: str, wanted: str) -> str:
     """Of a console of that type, with a new token. ApiError 400, 404, 409, 429, 501, 503."""
     row = services.store.read(lambda: _ready(uuid, context))
-    kind = next((one for one in ConsoleKind if TYPES[one] == wanted and _is_enabled(one)), None)
-    if kind is None:
-        raise BadRequest(f"Unavailable console type {wanted}.")
+    kind = _kind(wanted)
     if protocol != kind:
         raise BadRequest(f"Invalid console type {wanted}: its protocol is {kind}.")
     operation = Operation.VNC_CONSOLE if kind is ConsoleKind.VNC else Operation.SERIAL_CONSOLE
@@ -102,7 +101,23 @@ def address(services: Services, uuid: str, context: RequestContext, protocol: st
     with _asking(row, context.is_admin) as host:
         if kind not in services.guests.console_kinds(host, uuid):
             raise BadRequest(f"Unavailable console type {wanted}: this server was created without one.")
-    token = services.store.write(lambda: tokens.add(_ready(uuid, context).uuid, kind))
+    return _url(services, services.store.write(lambda: tokens.add(_ready(uuid, context).uuid, kind)), kind)
+
+
+def new_url(services: Services, uuid: str, wanted: str) -> str:
+    """Return a console URL with a new token for a server in a cell. The caller must have authorized the request."""
+    kind = _kind(wanted)
+    return _url(services, services.store.write(lambda: tokens.add(uuid, kind)), kind)
+
+
+def _kind(wanted: str) -> ConsoleKind:
+    kind = next((one for one in ConsoleKind if TYPES[one] == wanted and _is_enabled(one)), None)
+    if kind is None:
+        raise BadRequest(f"Unavailable console type {wanted}.")
+    return kind
+
+
+def _url(services: Services, token: str, kind: ConsoleKind) -> str:
     if kind is ConsoleKind.SERIAL:
         return f"{CONF.serial_console.base_url or 'ws' + services.url(WEBSOCKET).removeprefix('http')}?token={token}"
     page = CONF.vnc.novncproxy_base_url or services.url(PAGE)
@@ -118,6 +133,8 @@ def connect(services: Services, token: str, client: str) -> tuple[End, tokens.Co
         raise Unimplemented(f"Unavailable console type {TYPES[kind]}.")
     if not row.client or CONF.consoleauth.one_use:
         row, server = services.store.write(lambda: tokens.use(token, client))
+    if server.cell:
+        return _Guest(streams.open_console(services, server, kind, TYPES[kind]), server.uuid), row
     with _asking(server, is_admin=False) as host:
         return _Guest(services.guests.console(host, server.uuid, kind, server.project_id), server.uuid), row
 

@@ -75,7 +75,7 @@ class Boot(ServerOperation[BootState]):
     kind = "boot"
     shown_as = notified_as = "create"
     starts_guest = True
-    steps = ("schedule", "address", "prepare", "start", "finish")
+    steps: ClassVar[tuple[str, ...]] = ("schedule", "address", "prepare", "start", "finish")
     _decides: bool = False
     _unclaimed: tuple[str, list[tuple[str, str]]] | None = None  # chosen, and not in the store: see `claims_lost`
     _deciding: ClassVar[dict[str, Event]] = {}  # batches being decided in this process

@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from nova0.controller.cells.parent import mirror
+from nova0.controller.cells.parent import operation as cells
 from nova0.controller.compute.consoles import tokens as console_tokens
 from nova0.controller.compute.operations.staged import close_exports
 from nova0.controller.compute.server_actions import system_context
@@ -20,6 +22,7 @@ from nova0.controller.conductor.operation import (
     HostSilent,
     RetryAfter,
     ServerOperation,
+    Wait,
     finish_action,
     message_of,
     record_fault,
@@ -51,6 +54,7 @@ DELETE = Task(
 
 class DeleteState(State):
     error: str = ""  # The latest error from the host.
+    has_left_cell: bool = False  # The server's cell no longer has it, or is no longer linked.
 
 
 class Delete(ServerOperation[DeleteState]):
@@ -74,6 +78,8 @@ class Delete(ServerOperation[DeleteState]):
         """Guest, disks, taps and metadata gone from its host."""
         self.pay_debts()
         row = self.instance()
+        if row.cell and not self.state.has_left_cell:
+            return Done(next="await_cell")
         outcome: Done | RetryAfter = Done()
         try:
             if row.host:
@@ -99,6 +105,10 @@ class Delete(ServerOperation[DeleteState]):
             self.state.error = error.message
             return RetryAfter(seconds=retry.DELETION.pause_s * 10)
         return Done(next="release")
+
+    def await_cell(self) -> Done | RetryAfter | Wait:
+        """Have the server's cell delete it. The server stays visible until then, because it may still be running."""
+        return cells.withdraw(self, self.instance()) or Done(next="release")
 
     def release(self) -> Done:
         """Claim, ports and addresses given back; the row stays as history."""
@@ -147,6 +157,9 @@ class Delete(ServerOperation[DeleteState]):
             catalogue.delete(row.shelved_image_id)
         if row.shown_spec.devices.keeps_state:
             ShelvedFirmwareRow.drop(self.uuid)
+        if row.cell:
+            mirror.clear(self.uuid)
+            set_instance(self.uuid, unreachable_cell=None)
         if row.shown_spec.files:
             set_instance(self.uuid, spec=replace(row.spec, files={}))
         set_instance(

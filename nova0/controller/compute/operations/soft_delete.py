@@ -33,10 +33,10 @@ SOFT_DELETE = Task(name="delete", allowed=Rule(task_states=ANY), state=TaskState
 def delete(uuid: str, context: RequestContext) -> None:
     """In a transaction: DELETE of a server. A soft one waits for what is under way. What never ran goes at once."""
     if CONF.reclaim_instance_interval:
-        row = instances.get(uuid, context)
+        row = instances.get(uuid, context, in_cell=True)
         if row.vm_state == VmState.SOFT_DELETED and row.task_state is None:
             return
-        has_disk = row.host or row.shelved_image_id or row.shown_spec.shelved
+        has_disk = not row.cell and (row.host or row.shelved_image_id or row.shown_spec.shelved)
         if row.launched_at and has_disk and row.task_state != TaskState.DELETING:
             server_actions.begin_task(SoftDelete.kind, SOFT_DELETE, uuid, context)
             return

@@ -8,6 +8,7 @@ from msgspec import UNSET, UnsetType
 
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.compute import console, instances, security_groups, server_actions
+from nova0.controller.compute.operations import cell_move
 from nova0.controller.compute.operations.evacuate import EvacuateOptions
 from nova0.controller.compute.operations.live_migrate import LiveMigrateOptions
 from nova0.controller.compute.operations.rebuild import RebuildOptions
@@ -172,8 +173,20 @@ def rescue(
 def unshelve(
     caller: Caller, server_id: str, *, host: str | None = None, zone: str | UnsetType | None = UNSET
 ) -> OperationRow:
-    """Start a shelved server. If `zone` is None, the server is no longer pinned to an availability zone."""
-    return _begin(caller, "unshelve", server_id, UnshelveOptions(host=host, zone=zone))
+    """Start a shelved server. If `zone` is None, the server is no longer pinned to an availability zone.
+
+    A zone of another site moves the server there.
+    """
+    options, context = UnshelveOptions(host=host, zone=zone), caller.context
+
+    def begin() -> OperationRow | None:
+        if cell_move.is_move(instances.get(server_id, context, in_cell=True), options):
+            return server_actions.begin_task(cell_move.CellMove.kind, cell_move.MOVE, server_id, context, options)
+        return server_actions.begin("unshelve", server_id, context, options)
+
+    operation = caller.store.write(begin)
+    assert operation is not None
+    return operation
 
 
 @service_call(f"{_ACTION} createImage", needs="member", resource="server")

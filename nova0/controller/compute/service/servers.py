@@ -8,6 +8,8 @@ import msgspec
 from msgspec import UNSET, UnsetType
 
 from nova0.controller.caller import Caller, service_call, transactional
+from nova0.controller.cells import routing
+from nova0.controller.cells.parent import lookup
 from nova0.controller.compute import create as creation
 from nova0.controller.compute import instances, preconditions, server_actions
 from nova0.controller.compute.create import Wanted, canonical
@@ -37,13 +39,17 @@ def create(caller: Caller, wanted: Wanted) -> list[InstanceRow]:
     _check_request(caller, wanted)
     caller.project_id  # noqa: B018 - It raises if the caller has no project.
     liveness = Liveness.of(caller.services.hosts) if wanted.networks == "auto" else None
+    return lookup.with_resource_sites(
+        caller.services, wanted, lambda wanted: caller.store.write(lambda: record(caller, wanted, liveness))
+    )
 
-    def record() -> list[InstanceRow]:
-        if liveness:
-            auto_allocated.for_server(caller, liveness)
-        return creation.boot(caller.context, wanted)
 
-    return caller.store.write(record)
+def record(caller: Caller, wanted: Wanted, liveness: Liveness | None) -> list[InstanceRow]:
+    """Record the servers in a transaction. Automatic networks need `liveness`."""
+    route = routing.decide(wanted)
+    if route is None and liveness and wanted.networks == "auto":
+        auto_allocated.for_server(caller, liveness)
+    return creation.boot(caller.context, wanted, route)
 
 
 @service_call("compute PUT /servers/{id}", needs="member", resource="server")
@@ -89,7 +95,7 @@ def update(
 @service_call("compute DELETE /servers/{id}", needs="member", resource="server")
 @transactional
 def delete(caller: Caller, server_id: str) -> None:
-    if instances.get(server_id, caller.context).shown_spec.deletion_protected:
+    if instances.get(server_id, caller.context, in_cell=True).shown_spec.deletion_protected:
         raise Conflict(f"Instance {server_id} has EC2's termination protection. Disable that, or force the deletion.")
     soft_delete.delete(server_id, caller.context)
 

@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 
 from nova0.controller import errors
 from nova0.controller.caller import Caller, service_call
+from nova0.controller.compute import instances
 from nova0.controller.db.base_table import now
 from nova0.controller.db.network_tables import SecurityGroupRow, SecurityGroupRuleRow
 from nova0.controller.network import groups, quotas, resources, revision
@@ -87,7 +88,7 @@ def update(
         if groups.DEFAULT in (row.name, spec.name) and or_default(spec.name, row.name) != row.name:
             raise errors.Conflict("Updating default security group not allowed.", "SecurityGroupCannotUpdateDefault")
         servers = revision.servers_in(id) if or_default(spec.name, row.name) != row.name else []
-        if or_default(spec.stateful, row.stateful) != row.stateful and revision.count_in(id):
+        if or_default(spec.stateful, row.stateful) != row.stateful and _users(row):
             raise errors.Conflict(f"stateful cannot be changed: Security Group {id} in use.", "SecurityGroupInUse")
         spec.copy_to(row, *_COLUMNS)
         row.revision, row.updated_at = row.revision + 1, now()
@@ -111,7 +112,7 @@ def delete(caller: Caller, id: str, *, precondition: Precondition = unconditiona
             raise errors.Conflict(
                 "Insufficient rights for removing default security group.", "SecurityGroupCannotRemoveDefault"
             )
-        ports = revision.count_in(id)
+        ports = _users(row)
         if ports:
             raise errors.Conflict(f"Security Group {id} in use by {ports} ports.", "SecurityGroupInUse")
         affected = revision.touch(revision.networks_naming([id]))
@@ -121,6 +122,11 @@ def delete(caller: Caller, id: str, *, precondition: Precondition = unconditiona
         return affected
 
     notify_hosts(caller, caller.store.write(transaction))
+
+
+def _users(row: SecurityGroupRow) -> int:
+    """Return the number of this cloud's ports and of the servers in cells that use a group."""
+    return revision.count_in(row.id) + instances.count_in_cells_with(row.id, row.project_id)
 
 
 def _rules(group_id: str) -> list[SecurityGroupRuleRow]:

@@ -29,7 +29,7 @@ from nova0.objects import states
 from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef
 from nova0.objects.server_spec import ServerSpec
-from nova0.objects.states import VmState
+from nova0.objects.states import PowerState, VmState
 
 _WITH_PROGRESS = {"ACTIVE", "BUILD", "REBUILD", "RESIZE", "VERIFY_RESIZE", "MIGRATING"}
 KEPT_MOST, KEPT_BYTES = 1000, 4096  # texts, and of one
@@ -135,7 +135,7 @@ def full(request: Request, row: InstanceRow, known: Gathered, *, one: bool = Fal
     view = _common(request, row, spec, known)
     admin = request.context.is_admin
     for label, several in view["addresses"].items():
-        for shown, (kind, mac) in zip(several, _of_label(known.addresses.get(row.uuid, []), label), strict=True):
+        for shown, (kind, mac) in zip(several, _of_label(_addresses(row, known), label), strict=True):
             shown["OS-EXT-IPS:type"] = kind
             shown["OS-EXT-IPS-MAC:mac_addr"] = mac
     view["OS-EXT-AZ:availability_zone"] = _zone(row, known)
@@ -145,10 +145,10 @@ def full(request: Request, row: InstanceRow, known: Gathered, *, one: bool = Fal
     view["OS-SRV-USG:terminated_at"] = micro(row.terminated_at)
     view["OS-EXT-STS:task_state"] = row.task_state
     view["OS-EXT-STS:vm_state"] = row.vm_state
-    view["OS-EXT-STS:power_state"] = row.power_state
+    view["OS-EXT-STS:power_state"] = PowerState.NOSTATE if row.unreachable_cell else row.power_state
     view["os-extended-volumes:volumes_attached"] = [
         {"id": volume_id} | ({"delete_on_termination": goes} if request.at_least("2.3") else {})
-        for volume_id, goes in known.volumes.get(row.uuid, ())
+        for volume_id, goes in (row.cell_report.volumes.items() if row.cell_report else known.volumes.get(row.uuid, ()))
     ]
     groups = _security_groups(row, spec, known)
     if groups:  # Nova leaves the key out where there are none
@@ -183,8 +183,22 @@ def updated(request: Request, row: InstanceRow, known: Gathered) -> dict[str, An
     )
 
 
+def _addresses(row: InstanceRow, known: Gathered) -> list[Address]:
+    if row.cell_report is None:
+        return known.addresses.get(row.uuid, [])
+    unknown: dict[str, Any] = {"port_id": "", "port_status": "", "network_id": "", "subnet_id": ""}
+    return [
+        Address(
+            network_name=one.network, mac=one.mac, ip=one.ip, floating=(*one.floating,), security_groups=(), **unknown
+        )
+        for one in row.cell_report.addresses
+    ]
+
+
 def _security_groups(row: InstanceRow, spec: ServerSpec, known: Gathered) -> list[str]:
     """Of its ports; before it has any, those asked for."""
+    if row.cell_report and row.cell_report.vm_state != VmState.BUILDING:
+        return list(row.cell_report.security_groups.values())
     addresses = known.addresses.get(row.uuid, [])
     if not addresses:
         return list(dict.fromkeys(spec.security_groups)) if spec.requested_networks != "none" else []
@@ -243,7 +257,7 @@ def _zone(row: InstanceRow, known: Gathered) -> str:
 
 def _common(request: Request, row: InstanceRow, spec: ServerSpec, known: Gathered) -> dict[str, Any]:
     evicted = known.evicted.get(row.host or "") if row.vm_state in states.AT_ITS_HOST else None
-    status = "UNKNOWN" if evicted else states.status(row.vm_state, row.task_state)
+    status = "UNKNOWN" if evicted or row.unreachable_cell else states.status(row.vm_state, row.task_state)
     broken = spec is UNREADABLE or isinstance(row.metadata, Unreadable) or isinstance(row.tags, Unreadable)
     view: dict[str, Any] = {
         "id": row.uuid,
@@ -252,12 +266,12 @@ def _common(request: Request, row: InstanceRow, spec: ServerSpec, known: Gathere
         "tenant_id": row.project_id,
         "user_id": row.user_id,
         "metadata": row.metadata,
-        "hostId": host_id(row.project_id, row.host),
+        "hostId": row.cell_report.host_id if row.cell_report else host_id(row.project_id, row.host),
         "image": _image(request, spec.image),
         "flavor": _flavor(request, spec.flavor),
         "created": seconds_z(row.created_at),
         "updated": seconds_z(row.updated_at or row.created_at),
-        "addresses": addresses_by_network(known.addresses.get(row.uuid, [])),
+        "addresses": addresses_by_network(_addresses(row, known)),
         "accessIPv4": spec.access_ip_v4 or "",
         "accessIPv6": spec.access_ip_v6 or "",
         "links": pair(request, "servers", row.uuid),

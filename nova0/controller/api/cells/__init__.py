@@ -1,0 +1,1 @@
+"""Passes API requests on to cells."""

@@ -1,0 +1,96 @@
+"""Serves the Network and Block Storage APIs of each cell under /cells/NAME, with this cloud's tokens."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable
+from http import HTTPStatus
+from typing import Any
+from urllib.parse import quote
+
+import msgspec
+
+from nova0.controller.api import authentication
+from nova0.controller.api.cells import responses
+from nova0.controller.api.error_bodies import SHAPES
+from nova0.controller.api.http import bodies, connections, request_ids
+from nova0.controller.api.request import Answer
+from nova0.controller.api.versions import network as network_versions
+from nova0.controller.api.versions import volume as volume_versions
+from nova0.controller.caller import Caller, authorize
+from nova0.controller.cells import paths, topology
+from nova0.controller.cells.parent import actions, copies
+from nova0.controller.cells.parent.client import Actor, CellUnreachable, Link
+from nova0.controller.db.store import StoreUnavailable
+from nova0.controller.errors import ApiError, BadRequest, NotFound
+from nova0.controller.services import Services
+
+PATH = re.compile(r"(?P<sites>(?:/cells/[a-z0-9-]{1,31}){1,8})/(?P<api>network|volume)(?P<rest>/.*)?")
+MAX_TARGET_BYTES = 8192
+_FORWARDED_HEADERS = {"HTTP_IF_MATCH": "If-Match", "HTTP_OPENSTACK_API_VERSION": "OpenStack-API-Version"}
+_METHODS = ("GET", "HEAD", "POST", "PUT", "DELETE")
+
+
+def serve(
+    services: Services, found: re.Match[str], environ: dict[str, Any], start_response: Callable[..., Any]
+) -> Iterable[bytes]:
+    """Answer a request whose path matches PATH."""
+    api, request_id = found["api"], environ.setdefault("nova0.request_id", request_ids.new())
+    try:
+        answer = _answer(services, found, environ)
+    except StoreUnavailable as error:
+        answer = Answer(SHAPES[api](ApiError(503, error.message)), 503)
+    except ApiError as error:
+        answer = Answer(SHAPES[api](error), error.code, error.headers)
+    status = HTTPStatus(answer.status or 200)
+    body = msgspec.json.encode(answer.body) if isinstance(answer.body, dict) else b""
+    headers = answer.headers | {"Content-Type": "application/json", "Content-Length": str(len(body))}
+    start_response(f"{status.value} {status.phrase}", [*headers.items(), *request_ids.headers(api, request_id)])
+    return [] if environ["REQUEST_METHOD"] == "HEAD" else [body]
+
+
+def _answer(services: Services, found: re.Match[str], environ: dict[str, Any]) -> Answer:
+    api, rest, method = found["api"], found["rest"] or "", environ["REQUEST_METHOD"]
+    path, query = "/".join(found["sites"].split("/")[2::2]), environ.get("QUERY_STRING", "")
+    root = services.url(f"{found['sites']}/{api}")
+    if len(rest) + len(query) > MAX_TARGET_BYTES:
+        raise ApiError(414, f"The path and query must not exceed {MAX_TARGET_BYTES} bytes in total.")
+    if method not in _METHODS:
+        raise ApiError(405, f"The method {method} is not allowed for this resource.")
+    if rest.rstrip("/") in ("", "/v3") and method == "GET":  # Clients discover the version without a token.
+        if api == "network":
+            return Answer(network_versions.document(root))
+        return Answer(volume_versions.document(root), 200 if rest.strip("/") else 300)
+    environ["nova0.path"] = f"/{api}{rest}".rstrip("/")
+    identity = authentication.identify(environ, services.tokens, services.public_url, services.store)
+    connections.of(environ).known = True
+    authentication.check_access_rules(identity, api, method, environ["nova0.path"], services.public_url)
+    global_id = request_ids.global_id(environ.get("HTTP_X_OPENSTACK_REQUEST_ID"))
+    context = authentication.context_of(identity, environ["nova0.request_id"], global_id)
+    authorize("reader" if method in ("GET", "HEAD") else "member", context, f"{api} {method} in a cell")
+    caller, site = Caller(context=context, services=services), services.store.read(lambda: topology.find_site(path))
+    if site is None:
+        raise NotFound.of("Cell", path)
+    if not site.is_up:
+        raise CellUnreachable(path)
+    if ".." in rest.split("/"):
+        raise BadRequest("The path must not contain '..'.")
+    environ["CONTENT_TYPE"] = environ.get("CONTENT_TYPE") or "application/json"
+    document = bodies.read_json(environ) if method in ("POST", "PUT") else None
+    link = Link.to(paths.first(path), services.store, services.state_dir)
+    actor = Actor(caller.project_id, context.user_id, context.request_id)
+    copies.ensure_project(link, services.store, actor.project_id)
+    _copy_references(caller, link, actor, document)
+    target = quote(found[0].removeprefix(f"/cells/{link.name}").encode("latin-1")) + (f"?{query}" if query else "")
+    headers = {name: environ[key] for key, name in _FORWARDED_HEADERS.items() if key in environ}
+    body = None if document is None else msgspec.json.encode(document)
+    return responses.answer_of(link, link.request(method, target, body, actor=actor, headers=headers), root)
+
+
+def _copy_references(caller: Caller, link: Link, actor: Actor, document: Any) -> None:
+    """Copy the image of a new volume, or the security groups of a port, to the cell."""
+    volume, port = (document.get(key) if isinstance(document, dict) else None for key in ("volume", "port"))
+    if isinstance(volume, dict) and isinstance(image_id := volume.get("imageRef") or volume.get("image_id"), str):
+        actions.share_image(caller, link, actor, image_id)
+    if isinstance(port, dict) and isinstance(groups := port.get("security_groups"), list) and groups:
+        copies.send(link, caller.store, actor.project_id, security_groups=groups)

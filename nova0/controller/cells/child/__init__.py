@@ -1,0 +1,1 @@
+"""Serves the requests of the parent, if this cloud is a cell."""

@@ -1,0 +1,12 @@
+CREATE TABLE "cell" ("name" VARCHAR(255) NOT NULL PRIMARY KEY, "cloud_id" VARCHAR(255) NOT NULL, "url" VARCHAR(255) NOT NULL, "tls_name" VARCHAR(255) NOT NULL, "certificates" TEXT NOT NULL, "uses_system_trust" BOOLEAN NOT NULL, "sealed_secret" TEXT NOT NULL, "is_enabled" BOOLEAN NOT NULL, "weight_offset" REAL NOT NULL, "error" TEXT, "changed_at" REAL NOT NULL, "reported_sites" TEXT NOT NULL, "created_at" REAL NOT NULL);
+CREATE UNIQUE INDEX "cell_cloud_id" ON "cell" ("cloud_id");
+CREATE TABLE "cell_copy" ("cell" VARCHAR(255) NOT NULL, "kind" VARCHAR(255) NOT NULL, "id" VARCHAR(255) NOT NULL, "project_id" VARCHAR(255) NOT NULL, "version" TEXT NOT NULL, PRIMARY KEY ("cell", "kind", "id"));
+CREATE TABLE "parent_request" ("server_id" VARCHAR(255) NOT NULL PRIMARY KEY, "generation" INTEGER NOT NULL, "created_at" REAL NOT NULL);
+CREATE INDEX "parent_request_created_at" ON "parent_request" ("created_at");
+ALTER TABLE "instance" ADD COLUMN "cell" VARCHAR(255);
+ALTER TABLE "instance" ADD COLUMN "cell_generation" INTEGER NOT NULL DEFAULT 0;
+ALTER TABLE "instance" ADD COLUMN "cell_report" TEXT;
+ALTER TABLE "instance" ADD COLUMN "cell_digest" VARCHAR(255);
+ALTER TABLE "instance" ADD COLUMN "cell_updated_at" REAL;
+ALTER TABLE "instance" ADD COLUMN "unreachable_cell" VARCHAR(255);
+CREATE INDEX "instance_in_cell" ON "instance" ("cell", "uuid") WHERE ("cell" IS NOT NULL);
