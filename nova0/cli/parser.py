@@ -20,7 +20,7 @@ GROUPS = {  # every verb, as `nova0 --help` shows them: what a newcomer needs fi
     "Migration and evacuation": "migrate rebalance drain undrain fence evacuate-host",
     "Cluster management": "hosts token join client agents doctor down leave destroy enable evict guests store backup "
     "restore status upgrade-check",
-    "High availability": "controllers standby",
+    "High availability and sites": "controllers standby cell",
     "AWS clients and certificates": "aws cert",
     "Teaching": "class trace",
     "Monitoring and configuration": "watch operation top ping net schedule metrics usage config manage "
@@ -30,6 +30,7 @@ GROUPS = {  # every verb, as `nova0 --help` shows them: what a newcomer needs fi
 ABOUT = {  # verbs that are nothing without a second word
     "agent": "Run an agent in the foreground",
     "aws": "Configure AWS clients and S3 quotas",
+    "cell": "Link other clouds below this one",
     "class": "Manage the users and projects of a class",
     "config": "Inspect the configuration",
     "db": "Maintain the database",

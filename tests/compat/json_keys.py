@@ -25,6 +25,7 @@ from nova0.cli import compat, main
 from tests.compat.interface import Interface
 from tests.compat.listing import REPO
 from tests.compat.machine import Machine
+from tests.ports import free_port
 from tests.waiting import wait_until
 
 # The keys of the objects at these paths are data, such as host names, and not part of the interface.
@@ -38,7 +39,7 @@ DATA_KEYS = {
     "manage db archive": [".removed"],
     "mesh rotate": [".missing"],
     "metrics": ["[].samples[].labels"],
-    "schedule explain": [".order[].weights"],
+    "schedule explain": [".order[].weights", ".cells.order[].weights"],
     "schedule record": ["[].host.metrics"],
     "schedule simulate": [".reasons", ".servers"],
     "store accept": [".missing"],
@@ -141,6 +142,7 @@ def run_everything(cli: Scenario) -> None:
     _loss_of_a_host(cli, second)
     cli.each("mesh rotate --root-key state/mesh/root.key --yes\nnode rekey")
     _bare_metal(cli)
+    _cells(cli)
     os.kill(cli.json("up --fake --ephemeral --daemon --port 0")["pid"], signal.SIGTERM)
 
 
@@ -330,6 +332,20 @@ def _bare_metal(cli: Scenario) -> None:
         assert not agent.state.exists(), "The nodes' credentials must be purged too."
     finally:
         agent.remove()
+
+
+def _cells(cli: Scenario) -> None:
+    east = Machine(cli.controller.folder.with_name("east"))
+    try:
+        east.run("up", "--fake", "--daemon", "--public", "127.0.0.1", "--port", str(free_port()))
+        Path("token").write_text(cli.json("cell token", **east.environment)["token"])
+        cli.each("cell add east --token-file token\ncell list\nlaunch tiny far --cell east")
+        cli.each("show far\nschedule explain far")
+        cli.json("cell list", **east.environment)
+        for line in ("disable east", "enable east", "weight east -5", "rm east --force"):
+            cli.run(f"cell {line}")
+    finally:
+        east.remove()
 
 
 def current(controller: Machine) -> Interface:

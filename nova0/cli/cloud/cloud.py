@@ -6,6 +6,7 @@ Only what the commands need; of this machine's own nova0 it uses nothing but the
 from __future__ import annotations
 
 import argparse
+import copy
 import http.client
 import json
 import os
@@ -45,6 +46,7 @@ class Cloud:
         self.project_id = self.user_id = ""
         self.is_admin = False
         self._endpoints: dict[str, str] = {}
+        self._cell_endpoints: dict[str, str] = {}
         self.state_path: Path | None = None  # where the token is kept for the next command
         self._kept: dict[str, Any] = {}
 
@@ -147,11 +149,18 @@ class Cloud:
             compute = urlsplit(self.endpoint("compute"))
             return f"{compute.scheme}://{compute.netloc}/nova0/v1"
         try:
-            url = self._endpoints[service]
+            url = self._cell_endpoints.get(service) or self._endpoints[service]
         except KeyError:
             raise Failure(f"{self.name} offers no {service} service: see `{self.openstack} catalog list`") from None
         version = {"identity": "/v3", "image": "/v2", "network": "/v2.0"}.get(service, "")
         return url if not version or url.endswith(version) else url + version
+
+    def in_region(self, cell: str) -> Cloud:
+        """Return a session whose Network and Block Storage requests go to a cell."""
+        root = self.endpoint("nova0").removesuffix("/nova0/v1") + "".join(f"/cells/{one}" for one in cell.split("/"))
+        regional = copy.copy(self)
+        regional._cell_endpoints = {"network": f"{root}/network", "block-storage": f"{root}/volume/v3"}
+        return regional
 
     def catalog_url(self, service: str) -> str | None:
         """Return the public URL of a service type, or None if the catalog does not have it."""

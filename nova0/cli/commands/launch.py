@@ -51,6 +51,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--lan", action="store_true", help="make the server reachable from the LAN")
     parser.add_argument("--key", metavar="KEY", help="key pair, or none for no key (default: this machine's key)")
     parser.add_argument("--user-data", metavar="FILE", help="user data file to pass to the guest")
+    parser.add_argument("--cell", metavar="CELL", help="create the server in this cell, on the project's network there")
     parser.add_argument("--host", metavar="HOST", help="create the server on this host (admin only)")
     parser.add_argument(
         "--expires",

@@ -4,6 +4,8 @@ If a host is unreachable, HOST STATE shows it and its servers keep their last kn
 (`nova0 evict`) show UNKNOWN. HOST and HOST STATE are shown to administrators (OS_CLOUD=nova0-admin) and on the
 controller's machine.
 
+In a cloud with cells, CELL shows the cell of each server. The servers of an unreachable cell show UNKNOWN.
+
 Notes below the table explain why a server is in ERROR or was unexpectedly paused or stopped, for example by a full disk
 or a kernel panic. They also list servers whose guest is missing, and host health issues with suggested fixes.
 
@@ -43,6 +45,7 @@ def run(args: argparse.Namespace) -> int:
 
 def _servers(args: argparse.Namespace) -> int:
     from nova0.cli import terminal
+    from nova0.cli.cloud import cells
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.machine import settings
     from nova0.cli.output import age, say, show_json, show_table
@@ -55,6 +58,8 @@ def _servers(args: argparse.Namespace) -> int:
     hosts = host_view.of_servers(cloud, state_path, found)
     troubles = host_view.troubles(cloud, state_path) if found else {}
     hosts = host_view.with_incompatible(hosts, troubles)
+    zones = {server["id"]: server.get("OS-EXT-AZ:availability_zone") for server in found}
+    sites = cells.sites(cloud) if any(zones[id] and not one.host for id, one in hosts.items()) else {}
     rows = [
         {
             "name": server["name"],
@@ -64,6 +69,8 @@ def _servers(args: argparse.Namespace) -> int:
             "host": hosts[server["id"]].host,
             "host_state": hosts[server["id"]].state,
             "host_troubles": troubles.get(hosts[server["id"]].host, []),
+            "cell": sites.get(zones[server["id"]] or "", {}).get("name"),
+            "cell_state": sites.get(zones[server["id"]] or "", {}).get("state"),
             "addresses": servers.addresses(server),
             "age_s": host_view.age_s(server["created"]),
             "expires_at": times.of(server.get("metadata") or {}),
@@ -86,11 +93,12 @@ def _servers(args: argparse.Namespace) -> int:
         show_json(rows)
         return 0
     show_table(
-        ["NAME", "STATUS", "HOST", "HOST STATE", "ADDRESS", "AGE"],
+        ["NAME", "STATUS", *(["CELL"] if sites else []), "HOST", "HOST STATE", "ADDRESS", "AGE"],
         [
             [
                 row["name"],
                 row["status"] + (f" ({row['task']})" if row["task"] else ""),
+                *([f"{row['cell']} ({row['cell_state']})" if row["cell"] else "-"] if sites else []),
                 row["host"] or "-",
                 row["host_state"] or "-",
                 " ".join(row["addresses"]) or "-",
@@ -106,6 +114,8 @@ def _servers(args: argparse.Namespace) -> int:
             say(f"{row['name']}: {row['reason']}")
         if row["expires_at"]:
             say(f"{row['name']}: expires at {row['expires_at']}; `nova0 expire` changes that")
+    for name in sorted({row["cell"] for row in rows if row["cell_state"] == "down"}):
+        say(f"cell {name} is unreachable, so the state of its servers is unknown: see `nova0 cell list`")
     for host, lines in {row["host"]: row["host_troubles"] for row in rows}.items():
         for line in lines:
             say(f"host {host}: {line}")

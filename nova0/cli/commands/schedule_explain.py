@@ -1,5 +1,8 @@
 """Explain a scheduling decision: the hosts that pass each filter, and their scores from each weigher.
 
+In a cloud with cells, the choice of a cell is shown first. `local` stands for this cloud's own hosts, and the choice
+among them follows. Each cell chooses its own host.
+
 Name an existing server to see how it would be scheduled now, or describe a hypothetical server with `--flavor` and the
 other options. No server is created or moved. This command requires the admin role.
 
@@ -65,12 +68,15 @@ def run(args: argparse.Namespace) -> int:
     if args.json:
         show_json(shown)
         return 0
+    if shown.get("cells"):
+        _show_cells(shown["cells"])
+    is_placed = any(one["cell"] != "local" for one in (shown.get("cells") or {}).get("order", ()))
     rows = [["(hosts)", shown["hosts"], ""]]
     rows += [[one["name"], one["left"], _some(one["removed"]) + _lack(one)] for one in shown["filters"]]
     show_table(["FILTER", "LEFT", "REJECTED"], rows)
     if not shown["order"]:
-        print("\nno host is left: No valid host was found")
-        return 1
+        print("\nno host is left" + (" in this cloud" if is_placed else ": No valid host was found"))
+        return 0 if is_placed else 1
     names = sorted({name for host in shown["order"] for name in host["weights"]})
     names = [n for n in names if any(h["weights"].get(n, {}).get("weighted") for h in shown["order"])]
     print()
@@ -83,6 +89,21 @@ def run(args: argparse.Namespace) -> int:
         least=names[::-1],
     )
     return 0
+
+
+def _show_cells(ranking: dict[str, Any]) -> None:
+    from nova0.cli.output import show_table
+
+    left = ranking["sites"]
+    rows = [["(sites)", left, ""]]
+    for one in ranking["filters"]:
+        rows.append([one["name"], left := left - len(one["removed"]), _some(one["removed"])])
+    show_table(["CELL FILTER", "LEFT", "REJECTED"], rows)
+    print()
+    if order := ranking["order"]:
+        rows = [[one["cell"], *(f"{value:z.2f}" for value in (one["sum"], *one["weights"].values()))] for one in order]
+        show_table(["CELL", "SUM", *order[0]["weights"]], rows)
+        print()
 
 
 def _some(hosts: list[str], most: int = 8) -> str:

@@ -43,14 +43,14 @@ def run(args: argparse.Namespace) -> int:
 def _lines(server: dict[str, Any]) -> Iterator[tuple[str, str | None]]:
     from nova0.cli.servers import servers, sizes
 
-    yield from ((key, server[key]) for key in ("name", "id", "status", "task", "reason", "host", "image"))
+    yield from ((key, server[key]) for key in ("name", "id", "status", "task", "reason", "cell", "host", "image"))
     yield "size", f"{sizes.described(server['flavor'])} ({server['flavor']['name']})"
     for one in server["addresses"]:
         yield "floating IP" if one["type"] == "floating" else "address", f"{one['address']} ({one['network']})"
     for one in server["exposed_ports"]:
         yield "exposed", f"port {one['port']} at {one['address']}, port {one['host_port']}"
     for one in server["volumes"]:
-        yield "volume", f"{one['name'] or one['id']} ({one['size']} GiB)"
+        yield "volume", f"{one['name'] or one['id']} ({one['size'] or '?'} GiB)"
     yield "security groups", ", ".join(server["security_groups"])
     yield from (("key", server["key"]), ("created", server["created"]), ("expires", server["expires_at"]))
     if server["status"] == "ACTIVE" and server["addresses"]:

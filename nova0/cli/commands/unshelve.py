@@ -1,5 +1,8 @@
 """Restore a shelved server with its disk and addresses.
 
+With --zone, the server moves to that availability zone. If the zone is a cell, or the server is in one, it gets new
+addresses at its new site.
+
 Example:
     $ nova0 unshelve web1
     web1 is unshelved
@@ -14,6 +17,7 @@ JSON = True
 
 def configure(parser: argparse.ArgumentParser) -> None:
     server_names.configure_one(parser)
+    parser.add_argument("--zone", help="availability zone or cell to move the server to")
 
 
 def run(args: argparse.Namespace) -> int:
@@ -23,5 +27,5 @@ def run(args: argparse.Namespace) -> int:
 
     cloud = Cloud.of(args)
     server = servers.find(cloud, args.server)
-    following.run(cloud, args, server, "unshelve")
+    following.run(cloud, args, server, "unshelve", {"availability_zone": args.zone} if args.zone else None)
     return following.tell(cloud, args, server, "is unshelved")

@@ -5,7 +5,9 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Any
 
+from nova0.cli.cloud import cells
 from nova0.cli.cloud.cloud import Cloud, NotFound
+from nova0.cli.failure import Failure
 from nova0.cli.servers import host_view, servers
 from nova0.controller.compute.expiry import times
 
@@ -21,11 +23,14 @@ def collect(cloud: Cloud, server_id: str) -> dict[str, Any]:
     viewer = host_view.with_host_names(cloud)
     server = with_flavor(viewer, server_id)
     flavor, exposed = server["flavor"], cloud.get("nova0", "/exposed-ports")["exposed_ports"]
+    zone = server.get("OS-EXT-AZ:availability_zone")
+    cell = zone if zone and not server.get("OS-EXT-SRV-ATTR:host") and zone in cells.sites(cloud) else None
     return {
         **{key: server[key] for key in ("id", "name", "status", "created")},
         "task": server.get("OS-EXT-STS:task_state"),
         "reason": servers.reason(viewer, server) or None,
         "host": server.get("OS-EXT-SRV-ATTR:host"),
+        "cell": cell,
         "image": _image_name(cloud, server["image"]["id"]) if server["image"] else None,
         "flavor": {"name": flavor["original_name"], **{key: flavor[key] for key in ("vcpus", "ram", "disk")}},
         "addresses": [
@@ -38,7 +43,7 @@ def collect(cloud: Cloud, server_id: str) -> dict[str, Any]:
             for one in exposed
             if one["server_id"] == server_id
         ],
-        "volumes": [_volume(cloud, one["id"]) for one in server["os-extended-volumes:volumes_attached"]],
+        "volumes": [_volume(cloud, cell, one["id"]) for one in server["os-extended-volumes:volumes_attached"]],
         "security_groups": sorted({one["name"] for one in server.get("security_groups", [])}),
         "key": server["key_name"],
         "expires_at": times.of(server["metadata"]),
@@ -51,6 +56,12 @@ def _image_name(cloud: Cloud, image_id: str) -> str:
     return image_id
 
 
-def _volume(cloud: Cloud, volume_id: str) -> dict[str, Any]:
-    volume = cloud.get("block-storage", f"/volumes/{volume_id}")["volume"]
+def _volume(cloud: Cloud, cell: str | None, volume_id: str) -> dict[str, Any]:
+    """Return a volume. Only its ID is known if its cell is unreachable, or if it is in a cell below that one."""
+    try:
+        volume = (cloud.in_region(cell) if cell else cloud).get("block-storage", f"/volumes/{volume_id}")["volume"]
+    except Failure:
+        if not cell:
+            raise
+        volume = {"id": volume_id, "name": None, "size": None}
     return {key: volume[key] for key in ("id", "name", "size")}

@@ -15,8 +15,8 @@ from typing import Any
 from urllib.parse import quote
 
 from nova0.cli import near
+from nova0.cli.cloud import cells, seed
 from nova0.cli.cloud import networks as lans
-from nova0.cli.cloud import seed
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
@@ -80,7 +80,11 @@ def create(
         compat.warn_duplicate_name(args.name)
     args.name = args.name or invented(taken)
     lan = lans.required_lan(cloud) if getattr(args, "lan", False) else None
-    body: dict[str, Any] = {"name": args.name, "networks": _networks(cloud, args.network, lan)}
+    body: dict[str, Any] = {"name": args.name}
+    if cell := getattr(args, "cell", None):
+        body |= _in_cell(cloud, cell, args)
+    else:
+        body["networks"] = _networks(cloud, args.network, lan)
     if args.user_data:
         body["user_data"] = base64.b64encode(user_data.read(Path(args.user_data))).decode()
     if volume_ids:
@@ -110,6 +114,14 @@ def create(
     except KeyboardInterrupt:
         raise interrupted(cloud, args.name) from None
     return server_id, image
+
+
+def _in_cell(cloud: Cloud, cell: str, args: argparse.Namespace) -> dict[str, Any]:
+    """Return the zone and the networks of a server in a cell."""
+    if args.host or args.lan:
+        raise Failure("--cell cannot be combined with --host or --lan", code=2)
+    regional = cloud.in_region(cells.require(cloud, cell))
+    return {"availability_zone": cell, "networks": choose_networks(regional, args.network) if args.network else "auto"}
 
 
 def _networks(cloud: Cloud, wanted: str | None, lan: dict[str, Any] | None) -> Any:

@@ -1,0 +1,24 @@
+"""Revoke the credential of this cell's parent, and any unused token.
+
+Run this command on the cell. The parent's projects and servers stay, and the parent shows the servers as UNKNOWN. To
+restore the link, give the parent a new token. This command requires the admin role.
+
+Example:
+    $ nova0 cell revoke
+    the parent no longer has access to this cloud
+"""
+
+import argparse
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """The command has no options of its own."""
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.cloud import cells
+    from nova0.cli.output import say
+
+    cells.administrator(args).delete("nova0", "/cell-parent")
+    say("the parent no longer has access to this cloud")
+    return 0

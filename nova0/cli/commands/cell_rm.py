@@ -1,0 +1,26 @@
+"""Remove a cell from this cloud. The cell keeps working on its own.
+
+A cell that has servers of this cloud's projects is removed only with --force. This command requires the admin role.
+
+Example:
+    $ nova0 cell rm east
+    removed the cell east
+"""
+
+import argparse
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("name", metavar="NAME", help="name of the cell")
+    parser.add_argument("--force", action="store_true", help="forget its servers here, and leave them running there")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.cloud import cells
+    from nova0.cli.output import say
+
+    cloud = cells.administrator(args)
+    cloud.ask("DELETE", "nova0", cells.path_of(args.name), params={"force": str(args.force).lower()})
+    cells.write_regions(cloud)
+    say(f"removed the cell {args.name}")
+    return 0

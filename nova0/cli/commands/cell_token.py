@@ -1,0 +1,30 @@
+"""Print a token with which another cloud can add this one as a cell.
+
+The token works once and expires after an hour. It contains this cloud's address and certificate, so the API must use
+TLS (`nova0 up --public ADDRESS`). This command requires the admin role.
+
+Example:
+    $ nova0 cell token > east.token
+"""
+
+import argparse
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """The command has no options of its own."""
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli import terminal
+    from nova0.cli.cloud import cells
+    from nova0.cli.output import show_json
+
+    created = cells.administrator(args).post("nova0", "/cell-tokens", None)["cell_token"]
+    if args.json:
+        show_json(created)
+    else:
+        print(created["token"])
+        terminal.complain("Within an hour, give this token to `nova0 cell add NAME` on the parent.")
+    return 0
