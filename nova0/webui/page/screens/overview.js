@@ -5,6 +5,7 @@ import { events, servers, useData } from "../live.js";
 import { html } from "../view.js";
 import { Card, Empty, loaded, Meter, Screen } from "../widgets.js";
 import { useHosts } from "./admin/host_data.js";
+import { Cells } from "./cells.js";
 import { Health } from "./health.js";
 import { EventText } from "./server/action_labels.js";
 import { addressesOf, ServerLink, Status, taskOf } from "./server/status.js";
@@ -65,13 +66,13 @@ function ForAdmin() {
   return html`<${Health} hosts=${hosts.data ?? null} />
     <div class="cards pairs">
       <${Card} title=${t("Cloud load")} icon="hosts">${loaded(hosts, (data) => html`<${Capacity} hosts=${data} />`)}<//>
-      <${Quota} /><${Servers} /><${Activity} />
+      <${Quota} /><${Cells} /><${Servers} /><${Activity} />
     </div>`;
 }
 
 export default function Overview() {
   const launch = may("member") && html`<a class="button primary" href="#/launch">${t("Launch a server")}</a>`;
   return html`<${Screen} title=${t("Overview")} actions=${launch} same=${SAME}>
-    ${may("admin") ? html`<${ForAdmin} />` : html`<${Health} hosts=${[]} /><div class="cards"><${Servers} /><${Activity} /><${Quota} /></div>`}
+    ${may("admin") ? html`<${ForAdmin} />` : html`<${Health} hosts=${[]} /><div class="cards"><${Servers} /><${Activity} /><${Quota} /><${Cells} /></div>`}
   <//>`;
 }

@@ -5,6 +5,7 @@ import { t } from "../../language.js";
 import { useData } from "../../live.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../../view.js";
 import { loaded, Menu, Screen, Tabs } from "../../widgets.js";
+import { cellOf, useCells } from "../cells.js";
 import { actionLabel } from "./action_labels.js";
 import { History } from "./history.js";
 import { offeredFor } from "./operations.js";
@@ -69,12 +70,14 @@ export function Server({ id, words: [tab = "", ...words] }) {
   const isId = /^[0-9a-f-]{36}$/.test(id); // a link that somebody sent must not choose what is asked of the API
   const state = useData([{ kind: "servers", id }, "hosts"], async () => (isId ? compute.get(`/servers/${id}`).catch(unlessGone) : null));
   const troubles = useData([{ kind: "servers", id }, "hosts"], () => nova0.get("/troubles")).data?.troubles ?? [];
+  const cells = useCells();
   return loaded(state, (found) => {
     if (!found) {
       return html`<h1>${t("Server not found")}</h1><p>${t("The server was deleted or belongs to another project.")} <a href="#/servers">${t("Servers")}</a></p>`;
     }
     const { server } = found;
-    const tabs = Object.entries(tabsOf(id)).filter(([, offered]) => offered);
+    const cell = cellOf(server, cells);
+    const tabs = Object.entries(tabsOf(id)).filter(([word, offered]) => offered && !(cell && word === "ports"));
     const [current, [, Tab, same]] = tabs.find(([word]) => word === tab) ?? tabs[0];
     const { first, more } = offeredFor(server);
     const actions = html`${first.map(([label, run, tone]) => html`<button key=${label} class=${tone} onClick=${run}>${label}</button>`)}
@@ -82,8 +85,10 @@ export function Server({ id, words: [tab = "", ...words] }) {
     return html`<${Screen} title=${server.name} beside=${html`<${Status} server=${server} />`} actions=${actions} same=${same}>
       ${server.fault ? html`<p class="problem">${server.fault.message}</p>` : html`<${LastFailure} id=${id} />`}
       ${troubles.filter((one) => one.server === id).map((one) => html`<p class="problem">${one.what}: ${one.remedy}</p>`)}
+      ${cell?.state === "down" && html`<p class="problem">${t("Cell {name} is unreachable, so the state of this server is unknown.", cell)}</p>`}
+      ${cell && html`<p class="note">${t("Manage the interfaces and volumes of this server with an OpenStack client, in the region {name}.", cell)}</p>`}
       <${Tabs} label=${t("Server details")} tabs=${tabs.map(([word, [label]]) => [`#/servers/${id}/${word}`, label, word === current])} />
-      <${Tab} key=${current} kind=${current} server=${server} words=${words} />
+      <${Tab} key=${current} kind=${current} server=${server} cell=${cell} words=${words} />
     <//>`;
   });
 }

@@ -44,12 +44,13 @@ function CdDrive({ server }) {
   <//>`;
 }
 
-function Details({ server, source }) {
+function Details({ server, source, cell }) {
   const { flavor } = server;
   const facts = [
     [t("Image"), source ? nameOf(source) : server.image?.id],
     [t("Size"), flavor.original_name.startsWith("custom-") ? flavorSize(flavor) : `${flavorSize(flavor)} (${flavor.original_name})`],
     [t("SSH key"), server.key_name],
+    [t("Cell"), cell?.name],
     [t("Host"), hostOf(server)],
     [t("Created"), time(server.created)],
     [t("Expires"), time(server.metadata?.[EXPIRES_AT])],
@@ -114,14 +115,14 @@ function SnapshotsAndBackups({ server }) {
     <//>`;
 }
 
-export function Summary({ server }) {
+export function Summary({ server, cell }) {
   const imageId = server.image?.id;
   const source = useData([], async () => (imageId ? image.get(`/images/${imageId}`).catch(unlessGone) : null), [imageId]).data;
   const properties = Object.entries(server.metadata ?? {});
-  return html`<div class="cards pairs"><${Connect} server=${server} image=${source} /><${Details} server=${server} source=${source} /></div>
+  return html`<div class="cards pairs"><${Connect} server=${server} image=${source} /><${Details} server=${server} source=${source} cell=${cell} /></div>
     <${Metrics} server=${server} />
     <div class="cards pairs">
-      <${ServerVolumes} server=${server} /><${Firewall} server=${server} /><${SnapshotsAndBackups} server=${server} />
+      ${!cell && html`<${ServerVolumes} server=${server} /><${Firewall} server=${server} />`}<${SnapshotsAndBackups} server=${server} />
       ${properties.length > 0 && html`<${Card} title=${t("Properties")} icon="events"><${Facts} facts=${properties} /><//>`}
       <${CdDrive} server=${server} />
     </div>`;
