@@ -62,6 +62,8 @@ class Machine:
 class TwoHosts:
     """`auth`: the administrator's. `images`, `network`, `public`: ids. `log` takes all that a suite prints."""
 
+    tempest_changes: tuple[tuple[str, str], ...] = ()  # Each pair replaces a text in tempest.conf.
+
     def __init__(self, folder: Path, log: Path | None) -> None:
         self.folder, self._log = folder, log
         self.first, self.second = Machine(folder / "one"), Machine(folder / "two")
@@ -72,17 +74,21 @@ class TwoHosts:
         self.first.nova0("up", "--fake", "--daemon", "--host", "one", "--port", port)
         token = json.loads(self.first.nova0("token", "--json"))["token"]
         self.second.nova0("join", "-", "--fake", "--daemon", "--host", "two", input=token)
-        entry, demo = (
-            clouds.own(self.first.state, f"http://127.0.0.1:{port}", name) for name in ("nova0-admin", "nova0")
-        )
-        self.auth, self.admin = entry["auth"], Cloud(entry)
-        self.admin.sign_in()
+        self.sign_in(port)
         self.images = [self._image(name) for name in IMAGES]
         self.network = self.admin.get("network", "/networks", name="private")["networks"][0]["id"]
         self.admin.ask("PUT", "network", f"/networks/{self.network}", json={"network": {"shared": True}})
         self.public = self._public_network()
         shared = {"name": "multiattach", "extra_specs": {"multiattach": "<is> True"}}
         self.admin.post("block-storage", "/types", {"volume_type": shared})
+
+    def sign_in(self, port: str) -> None:
+        """Sign in to the first machine as the administrator, and create the accounts of the suites."""
+        entry, demo = (
+            clouds.own(self.first.state, f"http://127.0.0.1:{port}", name) for name in ("nova0-admin", "nova0")
+        )
+        self.auth, self.admin = entry["auth"], Cloud(entry)
+        self.admin.sign_in()
         self._write_accounts(entry["region_name"], demo["auth"]["password"])
 
     def stop(self) -> None:
@@ -179,10 +185,10 @@ class TwoHosts:
 
 
 @contextlib.contextmanager
-def started(options: dict[str, str], log: Path | None) -> Iterator[TwoHosts]:
+def started(options: dict[str, str], log: Path | None, kind: type[TwoHosts] = TwoHosts) -> Iterator[TwoHosts]:
     """`options`: of both machines, as variables of the environment."""
     with tempfile.TemporaryDirectory(prefix="nova0-conformance-") as folder:
-        cloud = TwoHosts(Path(folder), log)
+        cloud = kind(Path(folder), log)
         for machine in (cloud.first, cloud.second):
             machine.environment |= options
         try:

@@ -1,7 +1,8 @@
 """A file for each suite, found where it lies. Its docstring is its line of help.
 
 `steps(cloud, choice)` yields the name and the outcomes of each step. `JOURNEY = True` adds the test that the
-cloud is left as it was found. `options(choice)` gives nova0's options where they are not the defaults.
+cloud is left as it was found. `options(choice)` gives nova0's options where they are not the defaults. A class
+`Cloud` replaces the usual cloud of two hosts.
 """
 
 from __future__ import annotations

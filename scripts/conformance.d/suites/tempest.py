@@ -39,6 +39,8 @@ def _tempest(cloud, *words):
     if not configuration.exists():
         aliases = ",".join(one["alias"] for one in cloud.admin.get("network", "/extensions")["extensions"])
         template = (DATA / "tempest.conf").read_text()
+        for old, new in cloud.tempest_changes:
+            template = template.replace(old, new)
         values = {"folder": folder, "images": cloud.images, "public": cloud.public, "aliases": aliases}
         configuration.write_text(template.format(**values, **cloud.auth))
         cloud.run("tempest", "init", folder / "tempest")
