@@ -25,6 +25,7 @@ nav:
       - how-to/postgresql.md
       - how-to/failover.md
       - how-to/standby.md
+      - how-to/cells.md
       - how-to/api-server.md
       - how-to/join.md
       - how-to/remove-host.md
@@ -91,5 +92,6 @@ nav:
       - explanation/mesh.md
       - explanation/networking.md
       - explanation/storage.md
+      - explanation/scaling.md
       - explanation/security.md
       - explanation/decisions/index.md
