@@ -30,12 +30,13 @@ def lab(tmp_path):
             one.kill()
 
 
-def wait_for_copy(controller, standby):
-    def mark():
-        with closing(sqlite3.connect(controller.state / "store.sqlite")) as store:
-            return int(store.execute("SELECT value FROM fact WHERE name = 'commit_mark'").fetchone()[0])
+def mark(controller):
+    with closing(sqlite3.connect(controller.state / "store.sqlite")) as store:
+        return int(store.execute("SELECT value FROM fact WHERE name = 'commit_mark'").fetchone()[0])
 
-    wait_until(lambda: standby.ask("replica.status", "host")["mark"] == mark(), "the copy is current")
+
+def wait_for_copy(controller, standby):
+    wait_until(lambda: standby.ask("replica.status", "host")["mark"] == mark(controller), "the copy is current")
 
 
 def names(cloud):
@@ -108,11 +109,16 @@ def test_an_idle_cloud_writes_nothing_and_an_older_database_does_not_replace_the
     cloud = first.cloud()
     for number in range(10):  # A restart also commits, so the copy must be well ahead of the backup.
         boot(cloud, f"web{number}")
-    wait_for_copy(first, second)
-    written = {path: path.stat().st_mtime_ns for path in (second.state / "standby").rglob("*")}
-    for _ in range(2):  # The age rises between two confirmations, and then falls.
-        wait_until(lambda: second.ask("replica.status", "host")["age_s"] > 1.5)
-        wait_until(lambda: second.ask("replica.status", "host")["age_s"] < 1.5)
+    for _ in range(3):  # A host may still report on the last boots, so the cloud is not idle at once.
+        before = mark(first)
+        wait_for_copy(first, second)
+        written = {path: path.stat().st_mtime_ns for path in (second.state / "standby").rglob("*")}
+        for _ in range(2):  # The age rises between two confirmations, and then falls.
+            wait_until(lambda: second.ask("replica.status", "host")["age_s"] > 1.5)
+            wait_until(lambda: second.ask("replica.status", "host")["age_s"] < 1.5)
+        if mark(first) == before:
+            break
+    assert mark(first) == before
     assert written == {path: path.stat().st_mtime_ns for path in (second.state / "standby").rglob("*")}
     assert "lab2 is the standby" in first.run("doctor", "--fake", code=None).stdout
 
