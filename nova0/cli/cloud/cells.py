@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import argparse
 import os
+import sys
+from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
 from nova0.cli import near
 from nova0.cli.cloud.cloud import Cloud, NotFound
 from nova0.cli.failure import Failure
+
+MAX_TOKEN_BYTES = 65_536
 
 
 def sites(cloud: Cloud) -> dict[str, dict[str, Any]]:
@@ -59,3 +63,22 @@ def write_regions(cloud: Cloud) -> None:
     }
     if entries:
         clouds.merge(path, entries, person)
+
+
+def read_token(file: str | None) -> str:
+    """Return a cell token from a file, from standard input or from a prompt. Raise Failure if there is none."""
+    from getpass import getpass
+
+    from nova0.system import user_text
+
+    if file is None and sys.stdin.isatty():
+        token = getpass("token (from `nova0 cell token` on the cell): ")
+    else:
+        try:
+            text = user_text.read(Path(file), max_bytes=MAX_TOKEN_BYTES) if file else None
+            token = (text or user_text.decode(sys.stdin.buffer.read(MAX_TOKEN_BYTES))).content
+        except (OSError, user_text.TextError) as error:
+            raise Failure(f"{file or 'standard input'}: {getattr(error, 'strerror', None) or error}") from error
+    if not token.strip():
+        raise Failure("no token was given: create one with `nova0 cell token` on the cell", code=2)
+    return token

@@ -11,7 +11,6 @@ Example:
 import argparse
 
 JSON = True
-MAX_TOKEN_BYTES = 65_536
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -24,36 +23,15 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud import cells
-    from nova0.cli.output import say, show_json
+    from nova0.cli.output import counted, say, show_json
 
     cloud = cells.administrator(args)
-    wanted = {"name": args.name, "token": _read_token(args.token_file)} | ({"url": args.url} if args.url else {})
+    wanted = {"name": args.name, "token": cells.read_token(args.token_file)} | ({"url": args.url} if args.url else {})
     cell = cloud.post("nova0", "/cells", {"cell": wanted})["cell"]
     cells.write_regions(cloud)
     if args.json:
         show_json(cell)
     else:
-        hosts = f"{cell['hosts']} host{'' if cell['hosts'] == 1 else 's'}"
+        hosts = counted(cell["hosts"], "host")
         say(f"added the cell {args.name} with {hosts}: `nova0 launch --cell {args.name}` creates a server there")
     return 0
-
-
-def _read_token(file: str | None) -> str:
-    import sys
-    from getpass import getpass
-    from pathlib import Path
-
-    from nova0.cli.failure import Failure
-    from nova0.system import user_text
-
-    if file is None and sys.stdin.isatty():
-        token = getpass("token (from `nova0 cell token` on the cell): ")
-    else:
-        try:
-            text = user_text.read(Path(file), max_bytes=MAX_TOKEN_BYTES) if file else None
-            token = (text or user_text.decode(sys.stdin.buffer.read(MAX_TOKEN_BYTES))).content
-        except (OSError, user_text.TextError) as error:
-            raise Failure(f"{file or 'standard input'}: {getattr(error, 'strerror', None) or error}") from error
-    if not token.strip():
-        raise Failure("no token was given: create one with `nova0 cell token` on the cell", code=2)
-    return token
