@@ -1,7 +1,7 @@
 """The shell blocks of the manual work when they are pasted into a shell of a simulated cloud.
 
 A comment on the line before a block changes how it runs: `not run: REASON` skips it, and `on: lab2` selects the second
-machine. Blocks marked `drill` belong to the backup and upgrade tests.
+machine. Blocks marked `drill` need their own set-up, and other tests run them.
 """
 
 import os
