@@ -1,4 +1,4 @@
-"""What happens while the link to a cell is cut, and after it heals."""
+"""A parent and its cells stay consistent during and after a link outage."""
 
 import msgspec
 import pytest

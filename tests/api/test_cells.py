@@ -9,6 +9,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from served import Clients, client_env, clients_bin
 
+from nova0.config import CONF
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.network_tables import SecurityGroupRow, SecurityGroupRuleRow
 from tests.waiting import wait_until
@@ -85,7 +86,24 @@ def test_actions_reach_a_server_two_levels_down(tree):
     assert tree.act(id, "os-start", http=tree.top.reader).status_code == 403
 
 
-def test_an_administrators_lock_holds_in_a_cell(tree):
+def test_unsupported_requests_are_refused_and_name_the_cell(tree):
+    id = tree.boot("west")
+    backup = tree.act(id, "createBackup", {"name": "daily", "backup_type": "daily", "rotation": 1})
+    unpin = tree.top.demo.put(f"/v2.1/servers/{id}", {"server": {"pinned_availability_zone": None}}, version="2.104")
+    for answer in (backup, unpin):
+        assert answer.status_code == 501 and "cell west" in answer.text
+
+
+def test_soft_delete_does_not_keep_a_server_in_a_cell(tree, request):
+    id = tree.boot("west")
+    CONF.set_override("reclaim_instance_interval", 3600)
+    request.addfinalizer(lambda: CONF.clear_override("reclaim_instance_interval"))
+    ok(tree.top.demo.delete(f"/v2.1/servers/{id}"), 204)
+    tree.wait(id, "gone")
+    assert tree.sites_of(id) == []
+
+
+def test_an_administrators_lock_applies_in_a_cell(tree):
     id = tree.boot("west")
     ok(tree.act(id, "lock", http=tree.top.admin), 202)
     ok(tree.act(id, "unlock"), 403)
