@@ -47,7 +47,7 @@ READS = {  # -> its path, and the least share of the fixed answer's rate
 }
 
 
-def rate(made: Cloud, method: str, path: str, body: object = None) -> float:
+def rate(made: Cloud, method: str, path: str, body: object = None, seconds: float = LOAD_S) -> float:
     """Answers a second. Raises SystemExit for one that is an error."""
     text = json.dumps(body) if body else ""
     headers = {"Host": "x", "Content-Type": "application/json", "Content-Length": len(text)}
@@ -57,7 +57,7 @@ def rate(made: Cloud, method: str, path: str, body: object = None) -> float:
     def client() -> int:
         count = 0
         with socket.create_connection(("127.0.0.1", int(made.url.rpartition(":")[2]))) as connection:
-            while time.monotonic() < began + LOAD_S:
+            while time.monotonic() < began + seconds:
                 connection.sendall(f"{asked}\r\n{text}".encode())
                 head, _, first = connection.recv(1 << 18).partition(b"\r\n\r\n")
                 if not head.startswith(b"HTTP/1.1 2"):

@@ -17,7 +17,7 @@ import sys
 import tempfile
 import time
 import uuid
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
@@ -38,12 +38,13 @@ POLL_S = 0.005  # a client that asks more often is what it measures
 class Cloud:
     """One `nova0 up`, and a session with its API as the user demo would have it."""
 
-    def __init__(self, folder: Path, *words: str, port: int) -> None:
+    def __init__(self, folder: Path, *words: str, port: int, command: Sequence[str] = (str(NOVA0),)) -> None:
+        self.command = command
         self.state, self.url = folder / "state", f"http://127.0.0.1:{port}"
         self.environment = {**os.environ, "HOME": str(folder), "NOVA0_STATE_PATH": str(self.state)}
         began = time.monotonic()
         child = subprocess.Popen(
-            [str(NOVA0), "up", "--daemon", "--host", "bench", "--port", str(port), *words],
+            [*command, "up", "--daemon", "--host", "bench", "--port", str(port), *words],
             env=self.environment,
             stdout=subprocess.DEVNULL,
         )
@@ -131,7 +132,7 @@ class Cloud:
         times = []
         for _ in range(LISTS):
             began = time.monotonic()
-            subprocess.run([str(NOVA0), "ps"], env=self.environment, stdout=subprocess.DEVNULL, check=True)
+            subprocess.run([*self.command, "ps"], env=self.environment, stdout=subprocess.DEVNULL, check=True)
             times.append(time.monotonic() - began)
         return statistics.median(times)
 
@@ -139,7 +140,7 @@ class Cloud:
         return int(json.loads((self.state / "run" / f"{process}.json").read_text())["pid"])
 
     def down(self) -> None:
-        words = [str(NOVA0), "destroy", "--purge", "--force", "--yes"]
+        words = [*self.command, "destroy", "--purge", "--force", "--yes"]
         subprocess.run(words, env=self.environment, stdout=subprocess.DEVNULL, check=False)
 
     def _first_call(self, began: float) -> float:
@@ -178,7 +179,7 @@ class Cloud:
 
 
 @contextmanager
-def cloud(*words: str) -> Iterator[Cloud]:
+def cloud(*words: str, port: int = 18790, command: Sequence[str] = (str(NOVA0),)) -> Iterator[Cloud]:
     folder = Path(tempfile.mkdtemp(prefix="nova0-bench-"))
     made = None
     try:
@@ -186,7 +187,7 @@ def cloud(*words: str) -> Iterator[Cloud]:
         if "--fake" not in words and kept.is_dir():
             shutil.copytree(kept, folder / "state" / "build" / "tiny")
             (folder / "state" / state.MARK).touch()  # else it is no folder of nova0's
-        made = Cloud(folder, *words, port=18790)
+        made = Cloud(folder, *words, port=port, command=command)
         if "--fake" not in words and not kept.is_dir():
             shutil.copytree(folder / "state" / "build" / "tiny", kept)
         yield made

@@ -1,0 +1,137 @@
+"""Compare the control plane of the working tree with that of another commit, in alternating rounds.
+
+Both clouds simulate their host and listen on loopback. The results are written to docs/reference/performance.md if the
+commit is the default one and all parts ran.
+"""
+
+from __future__ import annotations
+
+from api import READS, rate  # This import applies gevent's patches, so it comes first.
+
+# isort: split
+import argparse
+import http.client
+import os
+import subprocess
+import sys
+import tempfile
+import time
+from collections import defaultdict
+from collections.abc import Iterator
+from pathlib import Path
+from statistics import median
+
+from cloud import ROOT, Cloud, cloud
+from specification import measured, write_block
+
+from tests.ports import free_port
+from tests.upgrade.releases import V0_1_0, Environment, Release
+
+SINGLE_BOOTS, CONCURRENT_BOOTS, LOAD_S = 50, 200, 1.0
+GOALS = {
+    "boots per second": "≥ 2",
+    "POST to ACTIVE, ms": "≤ 0.5",
+    "list 20 servers, requests/s": "≥ 1.6",
+    "list 100 servers in detail, requests/s": "≥ 1.3",
+    "show a server, requests/s": "≥ 1.6",
+    "`up --fake --ephemeral` to the first response, s": "≤ 0.6",
+}
+Command = list[str]
+Samples = Iterator[tuple[str, int, float]]  # A sample has its row, the index of its version, and a value.
+
+
+def starts(commands: list[Command], rounds: int) -> Samples:
+    for number in range(rounds + 1):
+        for version, command in enumerate(commands):
+            first_response_s, ready_s = time_ephemeral_start(command)
+            if number:  # The first start compiles the modules.
+                yield "`up --fake --ephemeral` to the first response, s", version, first_response_s
+                yield "`up --fake --ephemeral` until a server can be booted, s", version, ready_s
+
+
+def time_ephemeral_start(command: Command) -> tuple[float, float]:
+    """Return the seconds until the API responds and until the command reports that the cloud is ready."""
+    port, start = free_port(), time.monotonic()
+    words = [*command, "up", "--fake", "--ephemeral", "--json", "--port", str(port)]
+    with subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, cwd="/") as process:
+        while not responds(port):
+            if process.poll() is not None:
+                raise SystemExit("bench: the ephemeral cloud did not start")
+            time.sleep(0.005)
+        first_response_s = time.monotonic() - start
+        process.stdout.readline()
+        ready_s = time.monotonic() - start
+        process.terminate()
+    return first_response_s, ready_s
+
+
+def responds(port: int) -> bool:
+    connection = http.client.HTTPConnection("127.0.0.1", port)
+    try:
+        connection.request("GET", "/")
+        return connection.getresponse().status == 200
+    except OSError:
+        return False
+    finally:
+        connection.close()
+
+
+def requests(commands: list[Command], rounds: int) -> Samples:
+    os.environ["NOVA0_FAKE__VCPUS"] = str(SINGLE_BOOTS + CONCURRENT_BOOTS)
+    for _ in range(rounds):
+        for version, command in enumerate(commands):
+            with cloud("--fake", command=command, port=free_port()) as one:
+                yield from ((row, version, value) for row, value in measure_requests(one))
+
+
+def measure_requests(one: Cloud) -> Iterator[tuple[str, float]]:
+    one.use_large_network()
+    server = one.boot("shown")
+    yield "POST to ACTIVE, ms", 1000 * median(one.active_after("single") for _ in range(SINGLE_BOOTS))
+    yield "boots per second", one.crowd(CONCURRENT_BOOTS)
+    for name, (path, _) in READS.items():
+        yield f"{name}, requests/s", rate(one, "GET", path.format(server), seconds=LOAD_S)
+
+
+def resolve(commit: str) -> Release:
+    found = subprocess.run(
+        ["git", "-C", ROOT, "rev-parse", "--verify", "--quiet", "--end-of-options", f"{commit}^{{commit}}"],
+        capture_output=True,
+        text=True,
+    )
+    if found.returncode:
+        raise SystemExit(f"bench: this checkout has no commit {commit}")
+    return Release(found.stdout[:8], found.stdout.strip())
+
+
+def main() -> None:
+    parts = {part.__name__: part for part in (starts, requests)}
+    parser = argparse.ArgumentParser(prog="scripts/bench control", description=__doc__)
+    parser.add_argument("--against", metavar="COMMIT", default=V0_1_0.name, help="default: %(default)s")
+    parser.add_argument("--rounds", type=int, default=3, help="default: %(default)s")
+    parser.add_argument("--only", choices=parts)
+    args = parser.parse_args()
+    baseline = resolve(args.against)
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+    samples: dict[str, tuple[list[float], list[float]]] = defaultdict(lambda: ([], []))
+    with tempfile.TemporaryDirectory(prefix="nova0-bench-") as folder:
+        environments = Environment(Path(folder, "new"), None), Environment(Path(folder, "old"), baseline)
+        commands = [[str(one.python), "-P", "-m", "nova0.cli.main"] for one in environments]
+        for name in [args.only] if args.only else parts:
+            print(name, file=sys.stderr)
+            for row, version, value in parts[name](commands, args.rounds):
+                samples[row][version].append(value)
+    lines = [f"{measured()}, as medians of {args.rounds} alternating rounds.", ""]
+    lines += [f"| Measurement | nova0 | {baseline.name} | Ratio | Goal |", "|---|---|---|---|---|"]
+    for row, (new, old) in samples.items():
+        ratio = median(ours / theirs for ours, theirs in zip(new, old, strict=True))
+        values = (f"{float(f'{median(one):.3g}'):,g}" for one in (new, old))
+        goal = GOALS.get(row, "") if baseline == V0_1_0 else ""
+        lines.append(f"| {row} | {' | '.join(values)} | {ratio:.2f} | {goal} |")
+    print(text := "\n".join(lines))
+    if baseline == V0_1_0 and not args.only:
+        write_block("bench control", text)
+
+
+if __name__ == "__main__":
+    main()
