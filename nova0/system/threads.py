@@ -248,7 +248,7 @@ class Job:
 
     __slots__ = ("error", "function", "result", "tags", "value")
 
-    def __init__(self, function: Callable[[], Any], tags: dict[str, Any], result: AsyncResult) -> None:
+    def __init__(self, function: Callable[[], Any], tags: dict[str, Any], result: Any) -> None:
         self.function, self.tags, self.result = function, tags, result
         self.value: Any = None
         self.error: BaseException | None = None

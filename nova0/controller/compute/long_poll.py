@@ -19,6 +19,7 @@ from nova0.system.threads import Mailbox
 HOLD_S = 2.0  # after an operation was recorded; what takes longer is not waited for
 LOOK_S = 0.25  # between reads of the store: a task that another process ends wakes nobody here
 MOST = 64  # looks held at once; others are answered as things stand
+_HAS_TASK = "uuid = ? AND task_state IS NOT NULL AND deleted_at IS NULL"
 
 
 class LongPoll:
@@ -39,7 +40,7 @@ class LongPoll:
         rested, until = Event(), time.monotonic() + left
         self._held[rested] = server
         try:
-            while (left := until - time.monotonic()) > 0 and self._store.read(lambda: _busy(server)):
+            while (left := until - time.monotonic()) > 0 and self._store.read_short(lambda: _busy(server)):
                 rested.wait(min(left, LOOK_S))
                 rested.clear()
         finally:
@@ -61,5 +62,4 @@ def began(row: InstanceRow) -> float | None:
 
 
 def _busy(server: str) -> bool:
-    row = InstanceRow.one("uuid", server)
-    return row is not None and row.task_state is not None and row.deleted_at is None
+    return bool(InstanceRow.where(_HAS_TASK, server, names=("id",)))

@@ -98,7 +98,7 @@ class Search:
         self._few = list({column.name: column for column in (I.name, *searched, *self._order.columns)}.values())
         self._names = tuple(column.name for column in self._few) if brief else ()
         unfiltered = len(self._where) == 2 and self._where[1] is LIVING and not self._patterns
-        self._is_usual = unfiltered and asked.in_project is not None and asked.sort == Asked().sort
+        self.is_usual = unfiltered and asked.in_project is not None and asked.sort == Asked().sort
 
     def piece(self, position: Position | None, most: int) -> tuple[list[Any], Position | None]:
         """Up to `most` servers after `position` (None: after the marker, which need not pass the filters any more), and
@@ -106,7 +106,7 @@ class Search:
         order = self._order
         if position is None and self._asked.marker:
             position = order.position(I.select().where(self._scope), self._asked.marker)
-        if position is None and most and self._is_usual:  # written out: peewee takes a quarter of such a request
+        if position is None and most and self.is_usual:  # written out: peewee takes a quarter of such a request
             rows = I.where(_USUAL, self._asked.in_project, most + 1, names=self._names)
             return rows[:most], [rows[most - 1].created_at, rows[most - 1].uuid] if len(rows) > most else None
         if not self._patterns:

@@ -3,7 +3,8 @@
 - A closure given to `write` is a serializable transaction: it may read, decide and write as if it were alone, whatever
   other processes do. One given to `read` sees one snapshot, with every write acknowledged before, and cannot write.
 - Closures run on native threads: one writes, and those that wait together share a commit; others read. A closure must
-  be quick, must not touch the loop, and returns plain values or fully read rows.
+  be quick, must not touch the loop, and returns plain values or fully read rows. `read_short` is the exception: it
+  may run its closure on the calling thread.
 - **A closure may run more than once.** It changes nothing but the store; for all else there are its result,
   `after_commit` and `notify`.
 - After an error of the database (IntegrityError) a closure may only raise.
@@ -15,7 +16,7 @@ import contextlib
 import logging
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from contextvars import ContextVar
 from enum import Enum
 from functools import partial
@@ -109,10 +110,21 @@ def changes_wanted() -> bool:
     return running is not None and running[0].publishes_changes
 
 
+def once_per_snapshot(key: Hashable, compute: Callable[[], T]) -> T:
+    """Return the result of `compute`, which all reads of one snapshot share. The caller must not modify the result.
+
+    A closure of `write` always gets a new result, because it may have changed the rows in between.
+    """
+    results: dict[Hashable, T] = _running.get()[1].tags.get("shared", {}) if _running.get(None) else {}
+    if key not in results:
+        results[key] = compute()
+    return results[key]
+
+
 def commits_first() -> None:
     """In a closure of `read`, between two of many rows: leave the interpreter to a commit that is under way."""
     store, job = _running.get()
-    if "after" not in job.tags:
+    if "after" not in job.tags and "inline" not in job.tags:
         store.commits.give_way()
 
 
@@ -159,6 +171,13 @@ class Store(ABC):
             return reader.submit(closure, since=time.monotonic())
         finally:
             self._readers[reader] -= 1
+
+    def read_short(self, closure: Callable[[], T]) -> T:
+        """Run a read that looks up few rows and does nothing else that takes time. It has the guarantees of `read`.
+
+        A store may save the switch to another thread, so other greenlets do not necessarily run during the call.
+        """
+        return self.read(closure)
 
     def maintain(self, function: Callable[[], T]) -> T:
         """Run once on the writing connection, outside any transaction: for what concerns the database, not its rows."""

@@ -6,6 +6,7 @@ import sqlite3
 import stat
 import subprocess
 import sys
+from _thread import get_native_id
 
 import gevent
 import peewee
@@ -13,12 +14,12 @@ import pytest
 from gevent import monkey
 
 from nova0.controller.db import ageing
-from nova0.controller.db.backends import factory
+from nova0.controller.db.backends import factory, sqlite
 from nova0.controller.db.backends.sqlite import SqliteStore
 from nova0.controller.db.migrations import runner
 from nova0.controller.db.operation_tables import FactRow, OutboxRow
 from nova0.controller.db.sql.connection import DATABASE
-from nova0.controller.db.store import StoreDamaged, StoreUnavailable
+from nova0.controller.db.store import StoreDamaged, StoreUnavailable, once_per_snapshot
 from tests.upgrade import fixture
 
 pytestmark = [pytest.mark.once, pytest.mark.quick]
@@ -248,3 +249,44 @@ def test_a_store_locked_by_another_program_is_not_called_full(store, monkeypatch
     assert not told.value.full
     holder.close()
     store.write(lambda: add("y"))
+
+
+def test_a_short_read_sees_every_acknowledged_write_and_cannot_write(store):
+    for number in range(3):
+        store.write(lambda number=number: FactRow.put(name="n", value=number))
+        assert store.read_short(lambda: FactRow.known("name", "n").value) == number
+    with pytest.raises(peewee.DatabaseError):
+        store.read_short(lambda: FactRow.put(name="n", value=9))
+    with pytest.raises(FactRow.DoesNotExist):
+        store.read_short(lambda: FactRow.known("name", "absent"))
+    assert store.read_short(lambda: FactRow.known("name", "n").value) == 2
+
+
+def test_a_short_read_that_takes_too_long_moves_off_the_event_loop(store, monkeypatch):
+    def count():
+        numbers = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 5000)"
+        return DATABASE.rows(f"{numbers} SELECT count(*) FROM n")[0][0], get_native_id()
+
+    monkeypatch.setattr(sqlite, "MAX_INLINE_S", 60.0)
+    assert store.read_short(count) == (5000, get_native_id())
+    monkeypatch.setattr(sqlite, "MAX_INLINE_S", -1.0)
+    found, thread = store.read_short(count)
+    assert found == 5000 and thread != get_native_id()
+    monkeypatch.setattr(sqlite, "MAX_INLINE_S", 60.0)
+    store.write(lambda: FactRow.put(name="n", value=1))
+    assert store.read_short(lambda: (FactRow.known("name", "n").value, get_native_id())) == (1, get_native_id())
+
+
+def test_a_shared_result_does_not_outlive_its_snapshot_or_a_write(store):
+    def value():
+        return once_per_snapshot("n", lambda: [FactRow.known("name", "n").value])
+
+    def change(number):
+        FactRow.put(name="n", value=number)
+        return value()
+
+    assert store.write(lambda: [change(1), change(2)]) == [[1], [2]]
+    for number, read in enumerate((store.read, store.read_short) * 2):
+        store.write(lambda number=number: change(number))
+        first, second = read(lambda: (value(), value()))
+        assert first == [number] and second is first

@@ -44,9 +44,9 @@ def show(request: Request, server_id: str) -> dict[str, Any]:
         row = instances.get(server_id, request.context, in_cell=True)
         return row, views.gather(request, [row], one=True), long_poll.began(row)
 
-    row, known, began = request.store.read(closure)
+    row, known, began = request.store.read_short(closure)
     if request.header("Prefer") != "wait=0" and request.services.long_poll.wait(row.uuid, began):
-        row, known, _ = request.store.read(closure)
+        row, known, _ = request.store.read_short(closure)
     return {"server": views.full_text(request, row, known, one=True)}
 
 
@@ -97,7 +97,8 @@ def _page(
     shown: dict[str, msgspec.Raw] = {}
     position = None
     while True:
-        rows, known, position = request.store.read(partial(read, position, min(PIECE, asked.limit - len(shown))))
+        run = request.store.read_short if position is None and search.is_usual else request.store.read
+        rows, known, position = run(partial(read, position, min(PIECE, asked.limit - len(shown))))
         shown.update(cooperative.each(partial(encoded, known), rows))
         if position is None or len(shown) >= asked.limit:
             break

@@ -93,11 +93,14 @@ class PostgresqlStore(Store):
             if connection.is_closed():
                 self._has_everything(connection)
             connection.defer(BEGIN_READING)
+            shared: dict[object, object] = {}
             for job in jobs * (2 if self._twice else 1):
+                job.tags["shared"] = shared
                 self._run(job)
                 if self._statement_failed(connection, job):
                     connection.abandon()
                     connection.defer(BEGIN_READING)
+                    shared = {}
             connection.end_reading()
 
         self._with_retries(connection, jobs, attempt)

@@ -1,4 +1,4 @@
-"""The store in one SQLite file, in WAL mode: a connection that writes, and one that can only read."""
+"""The store in one SQLite file, in WAL mode: one connection writes, and two can only read."""
 
 from __future__ import annotations
 
@@ -8,8 +8,9 @@ import os
 import shutil
 import sqlite3
 import time
+from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import gevent
 import peewee
@@ -17,8 +18,9 @@ import peewee
 from nova0.controller.db.sql.connection import DATABASE, Connection, Result
 from nova0.controller.db.store import Store, StoreDamaged, StoreUnavailable
 from nova0.system.clock import until_next
-from nova0.system.threads import Job
+from nova0.system.threads import Job, let_others
 
+T = TypeVar("T")
 log = logging.getLogger(__name__)
 
 BUSY_MS = 5000
@@ -26,6 +28,9 @@ INCREMENTAL = 2  # of auto_vacuum
 QUIET_S = 1.0  # without a commit, until the journal is emptied
 LOOKS_MOST = 10  # and after so many in any case
 PAGES = 256  # given back to the file system in one transaction
+CACHED_STATEMENTS = 256  # A connection keeps this many prepared statements. A boot alone uses about 100.
+MAX_INLINE_S = 0.010  # A short read that takes longer on the event loop starts again on the reading thread.
+INLINE_CHECK_INSTRUCTIONS = 1000  # SQLite checks that limit after this many instructions, or about 15 wide rows.
 
 # SQLite has no sequences, and one writer at a time: nobody waits for this row. `witness` finds it in a journal.
 _NEXT_MARK = "UPDATE fact SET value = CAST(value AS INTEGER) + 1 WHERE name = 'commit_mark' RETURNING value"
@@ -50,7 +55,9 @@ _WRITING = {
     "journal_mode": "wal",
     "synchronous": "full",
     "foreign_keys": 1,
+    "cache_size": -2000,  # KiB. Only this connection keeps its cache across commits, so it would always be full.
 }
+_READING = {"query_only": 1, "cache_size": -16000}  # A sort that needs more than the cache uses temporary files.
 
 
 class SqliteConnection(Connection, peewee.SqliteDatabase):
@@ -64,16 +71,19 @@ class SqliteConnection(Connection, peewee.SqliteDatabase):
         if write and not path.exists():
             path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
             os.close(os.open(path, os.O_CREAT | os.O_WRONLY, 0o600))
-        pragmas = {**(_WRITING if write else {"query_only": 1}), "busy_timeout": BUSY_MS, "cache_size": -16000}  # KiB
+        pragmas = {**(_WRITING if write else _READING), "busy_timeout": BUSY_MS}
         address = f"{path.absolute().as_uri()}?mode={'rw' if write else 'ro'}"
-        super().__init__(address, uri=True, pragmas=pragmas, thread_safe=False)
+        super().__init__(address, uri=True, pragmas=pragmas, thread_safe=False, cached_statements=CACHED_STATEMENTS)
 
     def execute_sql(self, sql: str, params: Any = None) -> Any:
         self.statements += 1
         connection = self.connection()
-        with peewee.__exception_wrapper__:  # type: ignore[attr-defined]
+        try:
             cursor = connection.execute(sql, params or ())
             return Result(cursor.fetchall(), cursor.description, cursor.rowcount, cursor.lastrowid)
+        except sqlite3.Error:
+            with peewee.__exception_wrapper__:  # type: ignore[attr-defined]
+                raise
 
     def begin_reading(self) -> None:
         self.execute_sql("BEGIN")
@@ -125,6 +135,25 @@ class SqliteConnection(Connection, peewee.SqliteDatabase):
         return error
 
 
+class InlineConnection(SqliteConnection):
+    """A read-only connection for the event loop. It never waits for a lock, and fails when its `deadline` passes."""
+
+    def __init__(self, path: Path) -> None:
+        super().__init__(path, write=False)
+        self.deadline = float("inf")
+        self.execute_sql("PRAGMA busy_timeout = 0")
+        self.execute_sql("PRAGMA cache_size = -1000")  # KiB
+        self.schema_version()  # This opens the journal now, because the process may later have no descriptor left.
+        self.connection().set_progress_handler(self._is_late, INLINE_CHECK_INSTRUCTIONS)
+
+    def abandon(self) -> None:
+        self.deadline = float("inf")
+        super().abandon()
+
+    def _is_late(self) -> bool:
+        return time.monotonic() > self.deadline
+
+
 class SqliteStore(Store):
     writes_together = 256
 
@@ -133,9 +162,39 @@ class SqliteStore(Store):
         writing = SqliteConnection(path, write=True)
         self._file = os.stat(path)
         self._emptying: gevent.Greenlet | None = None
+        self._inline: InlineConnection | None = None  # It is None while a closure uses it.
         super().__init__(writing, [SqliteConnection(path, write=False)])
         self.read(lambda: DATABASE.schema_version())  # later the process may have no descriptor left
+        with contextlib.suppress(peewee.DatabaseError):  # Without it, all reads use the thread.
+            self._inline = InlineConnection(path)
         self._emptying = gevent.spawn(self._empty_journal)
+
+    def read_short(self, closure: Callable[[], T]) -> T:
+        """Try the read on the event loop, and repeat it on the reading thread if it is slow or the database fails.
+
+        The thread also gets it while it has other work, because the loop would compete with that work for the GIL.
+        """
+        let_others()
+        connection = self._inline
+        if connection is None or any(self._readers.values()):
+            return self.read(closure)
+        job = Job(closure, {"inline": True, "shared": {}}, None)
+        self._inline, connection.deadline = None, time.monotonic() + MAX_INLINE_S
+        try:
+            with connection.bound():
+                connection.begin_reading()
+                self._run(job)
+        finally:
+            connection.abandon()
+            self._inline = connection
+        if isinstance(job.error, peewee.DatabaseError):
+            return self.read(closure)
+        if job.error is not None:
+            raise job.error
+        return job.value  # type: ignore[no-any-return]
+
+    def statements(self) -> int:
+        return super().statements() + (self._inline.statements if self._inline else 0)
 
     def size(self) -> int:
         return self.read(lambda: _pragma("page_count") * _pragma("page_size"))
@@ -153,6 +212,9 @@ class SqliteStore(Store):
     def close(self) -> None:
         if self._emptying is not None:
             self._emptying.kill()
+        if self._inline is not None:
+            self._inline.close()
+            self._inline = None
         super().close()
 
     def _open(self, connection: Connection) -> None:
@@ -170,7 +232,9 @@ class SqliteStore(Store):
 
     def _look(self, connection: Connection, jobs: list[Job]) -> None:
         connection.begin_reading()
+        shared: dict[object, object] = {}
         for job in jobs:
+            job.tags["shared"] = shared
             self._run(job)
 
     def _commit(self, connection: Connection, jobs: list[Job]) -> None:

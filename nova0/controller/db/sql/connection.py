@@ -132,6 +132,13 @@ _current: ContextVar[peewee.Database] = ContextVar("connection", default=_UNBOUN
 
 
 class CurrentConnection:
+    def execute_sql(self, sql: str, params: Any = None) -> Any:
+        """Run a statement. This method exists because it is called too often for the detour through `__getattr__`."""
+        return _current.get().execute_sql(sql, params)
+
+    def rows(self, sql: str, values: Sequence[Any] = ()) -> list[Any]:
+        return list(_current.get().execute_sql(sql, values))
+
     def __getattr__(self, name: str) -> Any:
         return getattr(_current.get(), name)
 
