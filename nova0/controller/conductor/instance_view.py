@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 import msgspec
 
 from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.store import once_per_snapshot
 from nova0.controller.hosts import fitting
 from nova0.controller.network import facade as networks
 from nova0.controller.network.routing import floating
@@ -102,10 +104,17 @@ def plan(row: InstanceRow, host: str, cluster_id: str) -> tuple[Instance, list[N
     if sum(_length(port) for port in ports) > VIEW_ADDRESSES:  # then their rules come with the networks
         ports = networks.ports_of_each([row.uuid], rules=False)[row.uuid]
     ids = dict.fromkeys(port.network_id for port in networks.rows_of(row.uuid))
-    views = [networks.view(network_id, host) for network_id in ids if not networks.is_large(network_id)]
-    views = [view for view in views if sum(_length(port) for port in view.ports) <= VIEW_ADDRESSES]
+    pieces = [once_per_snapshot(("network", id, host), partial(_whole_network, id, host)) for id in ids]
     instance = msgspec.structs.replace(instance_of(row, cluster_id, tuple(ports)), admin_password=row.admin_password)
-    return checked(instance), [fitting.fitting_piece(in_piece(view)) for view in views]
+    return checked(instance), [piece for piece in pieces if piece is not None]
+
+
+def _whole_network(network_id: str, host: str) -> NetworkPiece | None:
+    """Return the host's view of a network as one piece, or None if it is too large for that."""
+    if networks.is_large(network_id):
+        return None
+    view = networks.view(network_id, host)
+    return fitting.fitting_piece(in_piece(view)) if sum(map(_length, view.ports)) <= VIEW_ADDRESSES else None
 
 
 def _length(port: Port) -> int:

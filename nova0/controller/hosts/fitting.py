@@ -18,14 +18,14 @@ from nova0.objects.network.topology import NetworkPiece, NetworkView
 
 LOG = logging.getLogger(__name__)
 REFUSED = (msgspec.MsgspecError, ValueError, TypeError)
+MAX_ACCEPTED = 8192
+_accepted: set[int] = set()
 T = TypeVar("T", bound=msgspec.Struct)
 R = TypeVar("R")
 
 
 def fitting_view(view: NetworkView) -> NetworkView:
     """The view without neighbours that a host would refuse."""
-    if _fits(view):
-        return view
     kept = tuple(one for one in view.neighbours if _fits(one))
     if len(kept) < len(view.neighbours):
         _tell_once(f"network {view.id}", f"{len(view.neighbours) - len(kept)} of its remote ports were skipped")
@@ -35,7 +35,8 @@ def fitting_view(view: NetworkView) -> NetworkView:
 def fitting_piece(piece: NetworkPiece) -> NetworkPiece:
     """Of a view whose neighbours fit. Raises msgspec.ValidationError where the rest does not: a port of that host left
     out would be unplugged."""
-    fields.checked(replace(piece, view=replace(piece.view, neighbours=())))
+    unchecked = tuple(port for port in piece.view.ports if not _fits(port))
+    fields.checked(replace(piece, view=replace(piece.view, ports=unchecked, neighbours=())))
     return piece
 
 
@@ -57,10 +58,16 @@ def each(
 
 
 def _fits(record: Any) -> bool:
+    """Return whether a host would accept a port or neighbour. Each boot sends them again, so results are cached."""
     try:
-        fields.checked(record)
+        digest = hash((type(record), msgspec.msgpack.encode(record)))
+        if digest not in _accepted:
+            fields.checked(record)
     except REFUSED:
         return False
+    if len(_accepted) >= MAX_ACCEPTED:
+        _accepted.clear()
+    _accepted.add(digest)
     return True
 
 

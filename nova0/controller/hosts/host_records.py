@@ -11,6 +11,7 @@ from typing import Any
 
 import msgspec
 
+from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.sql.pages import TRUE
@@ -19,6 +20,7 @@ from nova0.objects.host import HostState
 
 LOG = logging.getLogger(__name__)
 _logged: dict[str, str] = {}  # host -> what is wrong with its record, said in the log already
+_STATES = "SELECT host, state FROM host WHERE host IN {} ORDER BY host"
 _FIELDS = msgspec.json.Decoder(dict[str, msgspec.Raw])
 _lock = threading.Lock()
 
@@ -38,8 +40,14 @@ def state_of(row: HostRow) -> HostState | None:
 def reported(name: str, which: Any = TRUE) -> dict[str, Any]:
     """In a transaction: host -> one field of its record, unchecked, by their names; the rest is not decoded. Hosts
     whose record lacks it are left out."""
+    return _field_of(
+        name, DATABASE.execute(HostRow.select(HostRow.host, HostRow.state).where(which).order_by(HostRow.host))
+    )
+
+
+def _field_of(name: str, records: Iterable[tuple[str, str]]) -> dict[str, Any]:
     found = {}
-    for host, text in DATABASE.execute(HostRow.select(HostRow.host, HostRow.state).where(which).order_by(HostRow.host)):
+    for host, text in records:
         with contextlib.suppress(msgspec.MsgspecError, KeyError, RecursionError):  # `state_of` logs it
             found[host] = msgspec.json.decode(_FIELDS.decode(text)[name])
     return found
@@ -57,7 +65,8 @@ def ipv6_addresses(which: Any = TRUE) -> dict[str, list[IPv6Address]]:
 def tunnel_addresses(hosts: Iterable[str]) -> dict[str, str]:
     """host -> address its VXLAN endpoint listens on, as last reported; of these only: a cloud may have thousands.
     One that reported something else has no tunnel, and no other host gets its address."""
-    found = reported("tunnel_address", HostRow.host.in_(list(hosts))).items()
+    names = list(hosts)
+    found = _field_of("tunnel_address", DATABASE.rows(_STATES.format(placeholders(len(names))), names)).items()
     return {host: where for host, where in found if isinstance(where, str) and one_machines(where)}
 
 

@@ -213,7 +213,7 @@ def has_physical_gateway(subnet: SubnetRow) -> bool:
 
 
 def is_taken(subnet: SubnetRow, wanted: str) -> bool:
-    return FixedAddressRow.get_or_none(subnet_id=subnet.id, ip_address=wanted) is not None
+    return bool(FixedAddressRow.where("subnet_id = ? AND ip_address = ?", subnet.id, wanted))
 
 
 def give_back(port_ids: list[str]) -> None:

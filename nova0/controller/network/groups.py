@@ -135,8 +135,7 @@ class Compiler:
         new = [group_id for group_id in dict.fromkeys(group_ids) if group_id not in self._rules]
         for start in range(0, len(new), AT_ONCE):
             some = new[start : start + AT_ONCE]
-            table = SecurityGroupRuleRow
-            rows = list(table.select().where(table.security_group_id.in_(some)).order_by(table.id))
+            rows = SecurityGroupRuleRow.where(f"security_group_id IN {placeholders(len(some))} ORDER BY id", *some)
             self._read_members(rows)
             self._stateless |= _stateless(some)
             self._rules |= {group_id: () for group_id in some}

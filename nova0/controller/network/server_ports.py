@@ -7,7 +7,8 @@ from typing import Any
 from nova0.controller import errors
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.db.network_tables import NetworkRow, PortBindingRow, PortRow, SecurityGroupRow
+from nova0.controller.db.network_tables import NetworkRow, PortBindingRow, PortRow
+from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.network import addresses, allocation
 from nova0.controller.network.groups import ids_of
 from nova0.controller.network.requested import usable
@@ -16,7 +17,7 @@ from nova0.controller.network.routing import floating
 
 # written out as in Table.one: every step of a boot asks; device_id alone is a free text of its maker
 OF_SERVER = '"device_id" = ? AND substr("device_owner", 1, 8) = \'compute:\''
-_ROWS = f'SELECT * FROM "port" WHERE {OF_SERVER} ORDER BY "position", "created_at", "id"'  # noqa: S608 - words of our own
+_ROWS = f'{OF_SERVER} ORDER BY "position", "created_at", "id"'
 _WIRED = (
     'UPDATE "port" SET "status" = \'ACTIVE\', "revision" = "revision" + 1, "updated_at" = ? '  # noqa: S608
     f"WHERE {OF_SERVER} AND \"status\" != 'ACTIVE' "
@@ -107,13 +108,12 @@ def _make(
 
 def rows_of(instance_uuid: str) -> list[PortRow]:
     """A server's ports, in their order."""
-    return list(PortRow.raw(_ROWS, instance_uuid))
+    return PortRow.where(_ROWS, instance_uuid)
 
 
 def group_names(instance_uuid: str) -> list[str]:
     """Names of the security groups on a server's ports."""
-    rows = SecurityGroupRow.raw(_GROUPS_OF_SERVER, instance_uuid)
-    return [row.name for row in rows]
+    return [name for (name,) in DATABASE.rows(_GROUPS_OF_SERVER, (instance_uuid,))]
 
 
 def affected_networks(instance_uuid: str) -> list[str]:

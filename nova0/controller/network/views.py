@@ -13,6 +13,7 @@ from nova0.controller import errors, numbers
 from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
 from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.db.store import once_per_snapshot
 from nova0.controller.hosts import fitting, host_records
 from nova0.controller.network import addresses, allocation, fixed_ips, gateway_ports
 from nova0.controller.network.extensions import dns, ipv6, qos
@@ -117,7 +118,7 @@ def ports_of_each(instance_uuids: list[str], *, rules: bool = True) -> dict[str,
         network_id: (NetworkRow.known("id", network_id), allocation.subnets_of(network_id))
         for network_id in {row.network_id for row in rows}
     }
-    ports = _Ports(rows, [network for network, _ in known.values()], Compiler if rules else None)
+    ports = _Ports(rows, [network for network, _ in known.values()], _compiler if rules else None)
     for row in rows:
         network, subnets = known[row.network_id]
         if subnets:
@@ -179,6 +180,10 @@ def is_large(network_id: str) -> bool:
     return int(DATABASE.execute_sql(_SOME_BOUND, (network_id, LARGE + 1)).fetchone()[0]) > LARGE
 
 
+def _compiler(groups: frozenset[str]) -> Compiler:
+    return once_per_snapshot(("rules", groups), partial(Compiler, groups))
+
+
 def _rows(statement: str, values: list[Any]) -> list[_Row]:
     return [_Row._make(row) for row in DATABASE.execute_sql(statement.format(joined=DATABASE.string_agg), values)]
 
@@ -187,7 +192,7 @@ def _view(network: NetworkRow, host: str, active: list[_Row], span: tuple[str, s
     """With the ports whose ids are above the first of `span` and up to the second; `active` are those of all hosts."""
     subnets = shared.of(network, "subnets", partial(allocation.subnets_of, network.id))
     here = [row for row in _rows(_HERE, [network.id, host, *span]) if row.addresses and subnets]
-    ports = _Ports(here, [network], lambda groups: shared.of(network, groups, partial(Compiler, groups)))
+    ports = _Ports(here, [network], lambda groups: shared.of(network, groups, partial(_compiler, groups)))
     common = shared.of(network, span, lambda: fitting.fitting_view(_common(network, subnets, active)))
     return replace(common, ports=tuple(ports.of(row, network, subnets) for row in here))
 
@@ -232,7 +237,8 @@ class _Ports:
     def __init__(
         self, rows: list[_Row], networks: list[NetworkRow], rules: Callable[[frozenset[str]], Compiler] | None
     ) -> None:
-        self._groups = {row.id: PortRow.security_groups.python_value(row.groups) for row in rows} if rules else {}
+        decoded = {text: PortRow.security_groups.python_value(text) for text in {row.groups for row in rows if rules}}
+        self._groups = {row.id: decoded[row.groups] for row in rows} if rules else {}
         self._compiler = (rules or Compiler)(frozenset(group for groups in self._groups.values() for group in groups))
         policies = {row.policy_id for row in rows} | {network.qos_policy_id for network in networks}
         self._limits = qos.limits({policy for policy in policies if policy})
@@ -254,7 +260,7 @@ class _Ports:
             pairs=_pairs(row),
             dhcp_options=tuple(
                 DhcpOption(name=one["opt_name"], value=one["opt_value"], version=one["ip_version"])
-                for one in PortRow.extra_dhcp_opts.python_value(row.options)
+                for one in (PortRow.extra_dhcp_opts.python_value(row.options) if row.options != "[]" else ())
             ),
             admin_state_up=bool(row.is_up and network.admin_state_up),
             limits=self._limits.get(row.policy_id or network.qos_policy_id, ()),
