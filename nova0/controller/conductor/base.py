@@ -70,6 +70,7 @@ class Done:
     next: str | None = None
     then: Callable[[], None] | None = None  # after the commit, in the loop; may be lost
     no_return: bool = False  # this commit is the point of no return: it is not made where a cancel came first
+    with_next: bool = False  # The next step only writes to the store, so both can be recorded in one transaction.
 
 
 @dataclass(kw_only=True)
@@ -261,10 +262,8 @@ class Operation(BaseKind, ABC, Generic[StateT]):
         row = self.row
 
         def closure() -> None:
-            ours = OperationRow.select(OperationRow.id).where(
-                OperationRow.uuid == row.uuid, OperationRow.fence == row.fence, OperationRow.state == row.state
-            )
-            if not ours.exists():
+            ours = "uuid = ? AND fence = ? AND state = ?"
+            if not OperationRow.where(ours, row.uuid, row.fence, row.state, names=("id",)):
                 raise FenceLost
             commit()
 

@@ -112,8 +112,8 @@ class Engine:
                 if self._under_way and time.monotonic() - checked > LOOK_S / 2:
                     checked = time.monotonic()
                     self._interrupt_ended()
-                self._take_up(self.context.store.read(self._due))
-                calm = not self._under_way and self.context.store.read(_all_ended)
+                self._take_up(self.context.store.read_short(self._due))
+                calm = not self._under_way and self.context.store.read_short(_all_ended)
             except StoreUnavailable:  # the store has logged it, and says when it takes writes again
                 gevent.sleep(LOOK_S)
             except Exception:

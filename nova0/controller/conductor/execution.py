@@ -10,6 +10,7 @@ import logging
 import random
 import traceback
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
 import peewee
@@ -56,6 +57,7 @@ class Execution:
     def __init__(self, operation: Operation, steady_now: Callable[[], float]) -> None:
         self.operation, self.row = operation, operation.row
         self._now = steady_now
+        self._unrecorded: Done | None = None  # This is the result of a step that shares the next step's transaction.
 
     def run(self) -> None:
         """Until it ends, waits, or is to go on later. Raises FenceLost, StoreUnavailable, peewee.OperationalError: then
@@ -74,6 +76,8 @@ class Execution:
                 else:
                     with spans.span("conductor", operation.step):
                         going_on = self._step()
+                    if self._unrecorded is not None:
+                        going_on = self._record_with_next()
             except StepAgain:
                 row.attempt += 1
             finally:
@@ -106,6 +110,13 @@ class Execution:
                 log.error("%s of %s failed\n%s", name, row.subject, traceback.format_exc())
             return self._turn_back(error)
         crash_point(f"{name}.done")
+        if isinstance(outcome, Done) and outcome.with_next and not operation.undo and not operation.final:
+            self._unrecorded = outcome
+            return True
+        return self._record_alone(outcome)
+
+    def _record_alone(self, outcome: Done | RetryAfter | Wait) -> bool:
+        name = f"{self.row.kind}.{self.operation.step}"
         try:
             going_on = self._record(outcome)
         except (StepAgain, FenceLost, StoreUnavailable, peewee.OperationalError):
@@ -116,6 +127,48 @@ class Execution:
         self._acknowledge()
         if isinstance(outcome, Done) and outcome.then is not None:
             outcome.then()
+        return going_on
+
+    def _record_with_next(self) -> bool:
+        """Run the step after the unrecorded one, and record both in one transaction.
+
+        If the second step fails, only the first is recorded. The second then runs again and fails in the usual way.
+        """
+        operation, row = self.operation, self.row
+        first, self._unrecorded = self._unrecorded, None
+        assert first is not None
+        first_step, second_step = operation.step, first.next or operation.following(operation.step)
+        assert second_step is not None
+        is_first_at_fault = False
+
+        def commit() -> None:
+            nonlocal is_first_at_fault
+            is_first_at_fault = True
+            if first.commit is not None:
+                first.commit()
+            is_first_at_fault = False
+            operation.step_finished(first_step)
+            operation.step_started(second_step)
+            if second.commit is not None:
+                second.commit()
+
+        row.step = second_step
+        try:
+            with spans.span("conductor", second_step):
+                crash_point(f"{row.kind}.{second_step}.begun")
+                second = getattr(operation, second_step)()
+                crash_point(f"{row.kind}.{second_step}.done")
+                going_on = self._record(replace(second, commit=commit))
+        except Exception as error:
+            row.step = first_step
+            if isinstance(error, StepAgain | FenceLost | StoreUnavailable | peewee.OperationalError):
+                raise
+            return self._turn_back(error) if is_first_at_fault else self._record_alone(first)
+        crash_point(f"{row.kind}.{first_step}.committed")
+        crash_point(f"{row.kind}.{second_step}.committed")
+        self._acknowledge()
+        for then in filter(None, (first.then, second.then)):
+            then()
         return going_on
 
     def _record(self, outcome: Done | RetryAfter | Wait) -> bool:

@@ -129,7 +129,7 @@ class ServerOperation(Kind, base.Operation[StateT]):
 
     def instance(self) -> InstanceRow:
         """The server's row as it is now."""
-        return self.context.store.read(lambda: InstanceRow.known("uuid", self.uuid))
+        return self.context.store.read_short(lambda: InstanceRow.known("uuid", self.uuid))
 
     def placed(self) -> tuple[InstanceRow, str]:
         """The server's row and the host it is placed on. Raises Failed where it is on none."""

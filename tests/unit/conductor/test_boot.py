@@ -5,7 +5,10 @@ from __future__ import annotations
 import gevent
 import pytest
 
+from nova0.controller.conductor.execution import Execution
 from nova0.controller.db.compute_tables import ActionEventRow, ActionRow, ClaimRow, FaultRow, HostRow
+from nova0.controller.errors import Conflict
+from nova0.controller.network import facade
 from nova0.objects.errors import ControllerUnavailable, DriverError, ImageUnusable, NoSpace
 from nova0.objects.flavor import Flavor
 from nova0.objects.states import PowerState, VmState
@@ -39,6 +42,39 @@ def test_a_server_becomes_active_and_its_steps_are_shown(cloud):
         lambda: [(e.event, e.result) for e in ActionEventRow.select().order_by(ActionEventRow.id)]
     )
     assert ("prepare", "Success") in events and ("start", "Success") in events
+
+
+def steps(cloud):
+    return cloud.store.read(
+        lambda: [(one.event, one.result) for one in ActionEventRow.select().order_by(ActionEventRow.id)]
+    )
+
+
+def test_steps_without_a_host_call_between_them_share_a_commit(cloud, monkeypatch):
+    recorded, write = [], Execution._write
+
+    def counting(self, also, **columns):
+        write(self, also, **columns)
+        recorded.append(columns["step"])
+
+    monkeypatch.setattr(Execution, "_write", counting)
+    cloud.host("lab1")
+    cloud.settled(cloud.boot())
+    wait_until(lambda: None in recorded)
+    assert recorded == ["prepare", "start", None]
+    assert steps(cloud) == [(step, "Success") for step in ("schedule", "address", "prepare", "start", "finish")]
+
+
+def test_a_failure_in_a_shared_commit_is_attributed_to_its_step_and_frees_the_claim(cloud, monkeypatch):
+    def exhausted(*_):
+        raise Conflict("No more IP addresses available")
+
+    monkeypatch.setattr(facade, "allocate", exhausted)
+    cloud.host("lab1")
+    row = cloud.settled(cloud.boot())
+    assert (row.vm_state, fault(cloud, row.uuid).message) == (VmState.ERROR, "No more IP addresses available")
+    assert steps(cloud) == [("schedule", "Success"), ("address", "Error")]
+    assert taken(cloud) == {"lab1": (0, 0)}
 
 
 @pytest.mark.covers("S005", "S111", "S368", "S125", "S128", "S146")

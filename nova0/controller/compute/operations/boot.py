@@ -98,9 +98,9 @@ class Boot(ServerOperation[BootState]):
         if self.row.attempt > CLAIM_TRIES:
             raise Failed("No valid host was found: every selected host ran out of capacity before it could be claimed")
         turn = scheduler.turn()
-        requests, placed, mine = self.context.store.read(self._requests)
+        requests, placed, mine = self.context.store.read_short(self._requests)
         if mine:  # with the others of its batch
-            return Done(commit=lambda: set_instance(self.uuid, task_state=TaskState.NETWORKING))
+            return Done(commit=lambda: set_instance(self.uuid, task_state=TaskState.NETWORKING), with_next=True)
         try:
             chosen = scheduler.select_many(requests, self.state.min_count - placed)
         except NoValidHost:
@@ -133,7 +133,7 @@ class Boot(ServerOperation[BootState]):
                 raise StepAgain from lost
             set_instance(self.uuid, task_state=TaskState.NETWORKING)
 
-        return Done(commit=commit, then=lambda: setattr(self, "_unclaimed", None))
+        return Done(commit=commit, then=lambda: setattr(self, "_unclaimed", None), with_next=True)
 
     def address(self) -> Done:
         """Ports and addresses, bound to the host."""
@@ -144,7 +144,7 @@ class Boot(ServerOperation[BootState]):
             networks.bind(self.uuid, row.host)
             set_instance(self.uuid, task_state=TaskState.BLOCK_DEVICE_MAPPING if waits else TaskState.SPAWNING)
 
-        waits = self.context.store.read(lambda: attachments.of_server(self.uuid))
+        waits = self.context.store.read_short(lambda: attachments.of_server(self.uuid))
         return Done(commit=commit, next="await_volumes" if waits else None)
 
     def await_volumes(self) -> Done | RetryAfter:
@@ -192,7 +192,7 @@ class Boot(ServerOperation[BootState]):
         except MeshError as error:
             return self._elsewhere(row, error)
         self.state.power_state = int(found.power_state)
-        return Done()
+        return Done(with_next=True)
 
     def finish(self) -> Done:
         """ACTIVE."""
@@ -395,4 +395,4 @@ class Boot(ServerOperation[BootState]):
         record_fault(self.uuid, message, host, details)
 
     def _tell_networks(self) -> None:
-        self.context.networks_changed(self.context.store.read(lambda: networks.affected_networks(self.uuid)))
+        self.context.networks_changed(self.context.store.read_short(lambda: networks.affected_networks(self.uuid)))
