@@ -33,7 +33,6 @@ from nova0.controller.network.routing import views as routers
 from nova0.controller.network.wireguard import underlay, vpns
 from nova0.controller.notifications import usage
 from nova0.controller.scheduler.hosts import claims
-from nova0.controller.volume import authority
 from nova0.controller.volume.scheduler import takeover
 from nova0.controller.volume.servers import exports
 from nova0.mesh.errors import BadArguments, MeshError, NotAllowed
@@ -108,6 +107,8 @@ class ConductorAgent(ConductorAPI):
             self.controller.scheduler.reported(host)
 
     def certify(self, public_key: bytes) -> HostCertificate:
+        from nova0.controller.volume import authority  # Only clouds with volumes need the X.509 library.
+
         return self.store.write(authority.of_cluster).certify(self._host(), public_key)
 
     def renew_lease(self, promise: SelfFence) -> tuple[str, ...]:

@@ -21,7 +21,7 @@ from nova0.controller.api.aws import routing
 from nova0.controller.api.cells import regions
 from nova0.controller.api.placement.service import PlacementService
 from nova0.controller.api.resource import ROLES, Route, routes_in, routes_of
-from nova0.controller.api.service import Service
+from nova0.controller.api.service import Routes, Service
 from nova0.controller.api.versions import compute as compute_versions
 from nova0.controller.api.versions import identity as identity_versions
 from nova0.controller.api.versions import image as image_versions
@@ -65,7 +65,7 @@ declare(
 
 
 def load() -> None:
-    """Import every resource's file now, so that `make_app` is quick."""
+    """Import the modules of all APIs now. Otherwise, the first request to each API imports them."""
     for package in chain(*APIS.values()):
         list(routes_of(package))
 
@@ -91,29 +91,28 @@ def _rank(named: tuple[str, Route]) -> int:
 def mounted_apis(services: Services) -> list[tuple[str, Service]]:
     """Return each API with its path prefix, in the order in which the prefixes are matched."""
     tokens = services.tokens
-    compute_routes = routes_of(compute)
 
-    def service(name: str, mount: str, routes: Iterable[Route], **kind: Any) -> tuple[str, Service]:
+    def service(name: str, mount: str, routes: Routes, **kind: Any) -> tuple[str, Service]:
         return mount, Service(name, mount, routes, services, tokens, **kind)
 
     return [
-        service("compute", "/v2.1", [*compute_routes, *compute_versions.one_version("v2.1").routes],
+        service("compute", "/v2.1", lambda: [*routes_of(compute), *compute_versions.one_version("v2.1").routes],
                 versioned=True, project_in_path=True),
-        service("compute", "/v2", [*compute_routes, *compute_versions.one_version("v2.0").routes],
+        service("compute", "/v2", lambda: [*routes_of(compute), *compute_versions.one_version("v2.0").routes],
                 legacy=True, project_in_path=True),
-        service("identity", "/identity/v3", routes_of(identity)),
-        service("identity", "/identity", routes_in(identity_versions)),
-        service("image", "/image/v2", routes_of(image)),
-        service("image", "/image", routes_in(image_versions)),
-        service("compute", "/nova0/v1", routes_of(own)),
-        service("mesh", "/mesh/v1", routes_of(mesh)),
-        service("network", "/network/v2.0", routes_of(network)),
-        service("network", "/network", routes_in(network_versions)),
-        ("/placement", PlacementService("/placement", routes_of(placement), services, tokens)),
-        ("/volume/v3", VolumeService("/volume/v3", [*routes_of(volume), *volume_versions.ONE],
+        service("identity", "/identity/v3", lambda: routes_of(identity)),
+        service("identity", "/identity", lambda: routes_in(identity_versions)),
+        service("image", "/image/v2", lambda: routes_of(image)),
+        service("image", "/image", lambda: routes_in(image_versions)),
+        service("compute", "/nova0/v1", lambda: routes_of(own)),
+        service("mesh", "/mesh/v1", lambda: routes_of(mesh)),
+        service("network", "/network/v2.0", lambda: routes_of(network)),
+        service("network", "/network", lambda: routes_in(network_versions)),
+        ("/placement", PlacementService("/placement", lambda: routes_of(placement), services, tokens)),
+        ("/volume/v3", VolumeService("/volume/v3", lambda: [*routes_of(volume), *volume_versions.ONE],
                                      services, tokens)),
-        service("volume", "/volume", volume_versions.EVERY),
-        service("compute", "", routes_in(compute_versions)),
+        service("volume", "/volume", lambda: volume_versions.EVERY),
+        service("compute", "", lambda: routes_in(compute_versions)),
     ]  # fmt: skip
 
 

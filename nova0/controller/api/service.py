@@ -8,6 +8,7 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Callable, Iterable
+from functools import cached_property
 from typing import Any
 from urllib.parse import parse_qs
 
@@ -37,6 +38,7 @@ from nova0.controller.services import Services
 from nova0.system import atomic_file, cooperative
 from nova0.trace import propagation
 
+Routes = Callable[[], Iterable[Route]]
 LOG = logging.getLogger(__name__)
 TARGET_MOST_BYTES = 8192  # path and query
 QUERY_MOST_FIELDS = 256
@@ -57,7 +59,7 @@ class Service:
         self,
         name: str,
         mount: str,
-        routes: Iterable[Route],
+        routes: Routes,
         services: Services,
         tokens: Tokens,
         *,
@@ -68,13 +70,26 @@ class Service:
         self.name, self.mount, self.services, self.tokens = name, mount, services, tokens
         self.versioned, self.legacy, self.project_in_path = versioned, legacy, project_in_path
         self.shape, self.is_enabled = SHAPES[name], True
-        self.bottle = _Bottle(self._routing_error)
-        self.variants: dict[tuple[str, str], list[Route]] = {}  # by method and path
-        for one in routes:
-            self.variants.setdefault((one.method, one.path), []).append(one)
-        self._collections = {path.split("/")[1] for _, path in self.variants} | unimplemented.collections(name)
+        self._routes = routes
+
+    @cached_property
+    def variants(self) -> dict[tuple[str, str], list[Route]]:
+        """The routes by method and path. The modules of an API are imported here, when it is first used."""
+        found: dict[tuple[str, str], list[Route]] = {}
+        for one in self._routes():
+            found.setdefault((one.method, one.path), []).append(one)
+        return found
+
+    @cached_property
+    def _bottle(self) -> _Bottle:
+        app = _Bottle(self._routing_error)
         for (method, path), several in self.variants.items():
-            self.bottle.route(path, method, self._answering(several))
+            app.route(path, method, self._answering(several))
+        return app
+
+    @cached_property
+    def _collections(self) -> set[str]:
+        return {path.split("/")[1] for _, path in self.variants} | unimplemented.collections(self.name)
 
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         request_id = environ.get("nova0.request_id") or request_ids.new()  # a filter in front may have made it
@@ -99,7 +114,7 @@ class Service:
         except ApiError as error:
             return _plain(self._error(error), environ, start)
         try:
-            return self.bottle(environ, start)
+            return self._bottle(environ, start)
         finally:
             if traces := environ.get("nova0.traces"):
                 status = environ.get("nova0.status", "not answered")
@@ -252,6 +267,8 @@ class Service:
         return value
 
     def _checked_query(self, chosen: Route, version: Version, text: str) -> Query:
+        if not text:
+            return Query({})
         try:
             values = parse_qs(text, keep_blank_values=True, max_num_fields=QUERY_MOST_FIELDS, errors="strict")
         except (ValueError, UnicodeDecodeError) as error:
@@ -320,6 +337,7 @@ class _Bottle(bottle.Bottle):
     def __init__(self, worded: Callable[[bottle.HTTPError], bytes]) -> None:
         super().__init__()
         self.__dict__["router"] = _Router()  # bottle refuses to set an attribute twice
+        self.uninstall(True)  # The default plug-ins for JSON and templates would only add a call to each request.
         self._worded = worded
 
     def default_error_handler(self, res: bottle.HTTPError) -> bytes:

@@ -6,6 +6,8 @@ import importlib
 import itertools
 import json
 import re
+import subprocess
+import sys
 from types import SimpleNamespace
 from wsgiref.util import setup_testing_defaults
 
@@ -35,7 +37,7 @@ def test_the_first_part_that_differs_decides_and_a_literal_wins(tmp_path, monkey
         )
     monkeypatch.syspath_prepend(tmp_path)
     services = SimpleNamespace(public_url="", url=str, policy=None)
-    service = Service("network", "", routes_of(importlib.import_module(name)), services, None)
+    service = Service("network", "", lambda: routes_of(importlib.import_module(name)), services, None)
 
     def answers(path):
         environ = {"PATH_INFO": path}
@@ -73,3 +75,21 @@ def test_no_two_routes_answer_the_same_request(api):
         or (one.action == other.action and one.since <= other.until and other.since <= one.until)
     ]
     assert groups and twins == []
+
+
+def test_an_api_is_imported_by_its_first_request(tmp_path):
+    script = """
+import sys
+from types import SimpleNamespace
+from wsgiref.util import setup_testing_defaults
+from nova0.controller.api.application import mounted_apis
+
+apis = dict(mounted_apis(SimpleNamespace(tokens=None, store=None, public_url="http://cloud")))
+modules = [f"nova0.controller.api.{name}" for name in ("volume.snapshots", "network.ports")]
+print([name in sys.modules for name in modules])
+setup_testing_defaults(environ := {"PATH_INFO": "/snapshots"})
+apis["/volume/v3"](environ, lambda status, *_: print(status))
+print([name in sys.modules for name in modules])
+"""
+    done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, cwd=tmp_path)
+    assert done.stdout.splitlines() == ["[False, False]", "401 Unauthorized", "[True, False]"], done.stderr

@@ -195,5 +195,7 @@ def place_of(address: Any) -> str:
 
 def of(environ: dict[str, Any]) -> Connection:
     """The connection a request came over; one of its own where no server of ours has read it."""
-    found: Connection = environ.setdefault("nova0.connection", Connection(Connections(1, 1), "", None))
+    if "nova0.connection" not in environ:
+        environ["nova0.connection"] = Connection(Connections(1, 1), "", None)
+    found: Connection = environ["nova0.connection"]
     return found

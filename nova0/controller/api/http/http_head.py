@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import BinaryIO
 from urllib.parse import urlsplit
 
@@ -108,6 +109,7 @@ def _absolute(target: str) -> tuple[str, str]:
     return authority, target if target.startswith("/") else "/" + target
 
 
+@lru_cache(16)
 def _is_authority(text: str) -> bool:
     if not _NAME_AND_PORT.fullmatch(text):
         return False

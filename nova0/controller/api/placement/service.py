@@ -15,7 +15,7 @@ from nova0.controller.api import microversion, resource
 from nova0.controller.api.error_bodies import placement_shape
 from nova0.controller.api.microversion import Version
 from nova0.controller.api.resource import Route
-from nova0.controller.api.service import Service
+from nova0.controller.api.service import Routes, Service
 from nova0.controller.errors import ApiError
 from nova0.controller.identity.tokens import Tokens
 from nova0.controller.services import Services
@@ -31,7 +31,7 @@ route = partial(resource.route, needs="admin", since=str(MINIMUM), until=str(MAX
 
 
 class PlacementService(Service):
-    def __init__(self, mount: str, routes: Iterable[Route], services: Services, tokens: Tokens) -> None:
+    def __init__(self, mount: str, routes: Routes, services: Services, tokens: Tokens) -> None:
         super().__init__("placement", mount, routes, services, tokens)
         self.shape = _shape
 

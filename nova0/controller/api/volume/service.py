@@ -5,14 +5,12 @@ Its files declare routes with the `route` of this module. MAXIMUM is a promise, 
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from functools import partial
 from typing import Any
 
 from nova0.controller.api import microversion, resource
 from nova0.controller.api.microversion import Version
-from nova0.controller.api.resource import Route
-from nova0.controller.api.service import Service
+from nova0.controller.api.service import Routes, Service
 from nova0.controller.errors import ApiError
 from nova0.controller.identity.tokens import Tokens
 from nova0.controller.services import Services
@@ -25,7 +23,7 @@ route = partial(resource.route, since=str(MINIMUM), until="3.999")
 
 
 class VolumeService(Service):
-    def __init__(self, mount: str, routes: Iterable[Route], services: Services, tokens: Tokens) -> None:
+    def __init__(self, mount: str, routes: Routes, services: Services, tokens: Tokens) -> None:
         super().__init__("volume", mount, routes, services, tokens, project_in_path=True)
 
     def _negotiate(self, environ: dict[str, Any], headers: list[tuple[str, str]]) -> None:

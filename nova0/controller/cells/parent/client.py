@@ -11,20 +11,22 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 from urllib.parse import urlsplit
 
 import gevent
 import msgspec
 from oslo_config import cfg
 
-from nova0 import websocket
 from nova0.config import CONF, declare
 from nova0.controller.cells.tables import CellRow
 from nova0.controller.db.store import Store
 from nova0.controller.errors import ApiError
 from nova0.controller.identity.credentials import Vault
 from nova0.objects import fields
+
+if TYPE_CHECKING:
+    from nova0.websocket import WebSocket
 
 T = TypeVar("T")
 UPLINK = "/nova0/v1/uplink"
@@ -159,8 +161,10 @@ class Link:
             raise CellUnreachable(self.name, f"it answered with HTTP status {response.status}")
         return response
 
-    def open_websocket(self, path: str, actor: Actor | None = None) -> tuple[websocket.WebSocket, socket.socket]:
+    def open_websocket(self, path: str, actor: Actor | None = None) -> tuple[WebSocket, socket.socket]:
         """Return a WebSocket and its connection, which the caller must close."""
+        from nova0 import websocket  # The controller starts faster without its libraries.
+
         connection = None
         try:
             with gevent.Timeout(CALL_TIMEOUT_S, TimeoutError("it did not answer in time")):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import socket
+from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
 import msgspec
@@ -12,7 +13,9 @@ from nova0.controller.cells.parent.client import Actor, CellUnreachable, Link
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.services import Services
 from nova0.relay import End
-from nova0.websocket import WebSocket
+
+if TYPE_CHECKING:
+    from nova0.websocket import WebSocket
 
 _TOKEN = re.compile(r"token=([0-9a-f-]{36})")
 
