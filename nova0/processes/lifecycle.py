@@ -28,6 +28,7 @@ from nova0.processes.node_options import state_dir
 from nova0.system import atomic_file
 
 logger = logging.getLogger(__name__)
+YOUNG_OBJECTS = 5000  # With the default of 700, a single request for a list causes several garbage collections.
 
 
 def run(name: str) -> int:
@@ -89,6 +90,7 @@ def _spare_the_collector() -> None:
     again, for 50 ms and more each time, while neither the loop nor any other thread goes on."""
     gc.collect()
     gc.freeze()
+    gc.set_threshold(YOUNG_OBJECTS)
 
 
 @contextmanager

@@ -18,7 +18,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from gevent import monkey
+    from nova0.system import monkey
 
     monkey.patch_all()  # before anything that opens a socket: this process is the agents'
 

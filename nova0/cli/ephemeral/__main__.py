@@ -15,7 +15,7 @@ import sys
 from pathlib import Path
 from typing import Any, TextIO
 
-from gevent import monkey
+from nova0.system import monkey
 
 LOOK_S = 0.2  # whether its owner is still there
 
@@ -39,7 +39,8 @@ def main(folder: Path, port: int, owner: int, hosts: int = 1) -> None:
 
 def _serve(folder: Path, port: int, owner: int, hosts: int, out: TextIO) -> None:
     gc.disable()  # imports make little garbage
-    sys.modules["psycopg"] = None  # type: ignore[assignment]  # peewee would load it: a tenth of the start
+    for driver in ("psycopg", "psycopg2"):  # peewee would load them if they are installed, which is slow.
+        sys.modules[driver] = None  # type: ignore[assignment]
     monkey.patch_all()
     os.environ["HOME"] = str(folder)
     os.chdir("/")
@@ -51,7 +52,10 @@ def _serve(folder: Path, port: int, owner: int, hosts: int, out: TextIO) -> None
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         gevent.signal_handler(number, end.set)
 
-    from nova0.processes.ephemeral.process import EphemeralProcess
+    from nova0.processes.ephemeral import schema
+
+    with schema.created_meanwhile(folder):
+        from nova0.processes.ephemeral.process import EphemeralProcess
 
     process = EphemeralProcess(folder, port, hosts)
     facts = _seeded(folder, process.url)

@@ -4,7 +4,7 @@ if __name__ == "__main__":
     import gc
     import sys
 
-    from gevent import monkey
+    from nova0.system import monkey
 
     gc.disable()  # imports make little garbage
     monkey.patch_all()

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import gevent
 from gevent.lock import RLock
@@ -12,24 +12,20 @@ from nova0 import config, log, rpcapi
 from nova0.controller.api.application import make_app
 from nova0.controller.api.fault_injection import Gate
 from nova0.controller.api.http import server
-from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.identity.attempts import Attempts
 from nova0.controller.testing.faults import Faults
 from nova0.controller.testing.saved_state import SavedState
-from nova0.host.compute.compute_host import ComputeHost, Settings
-from nova0.host.operations.delete import delete
-from nova0.host.virt.fake import FakeDriver
-from nova0.mesh.membership import joining
 from nova0.mesh.node import Node
 from nova0.mesh.trust import identity
 from nova0.processes import node_options
 from nova0.processes.controller_process import ControllerProcess
-from nova0.processes.host_process import HostProcess
+
+if TYPE_CHECKING:
+    from nova0.host.compute.compute_host import ComputeHost
 
 LOOPBACK = "127.0.0.1"
 HOST = "fake1"
 READY_WITHIN_S = 30.0
-LAST_GENERATION = (1 << 62) - 1  # no call that is still on its way has a later one
 
 
 class EphemeralProcess:
@@ -42,7 +38,7 @@ class EphemeralProcess:
         (folder / "run").mkdir()
         rpcapi.surfaces()  # whose topics go into the certificate
         identity.create_cluster(node_options.mesh_dir(), HOST)
-        process, self._host = ControllerProcess(), HostProcess()
+        process = ControllerProcess()
         self._controller, self._resetting = process.controller, RLock()
         services = self._controller.services
         self.faults = Faults()
@@ -53,45 +49,25 @@ class EphemeralProcess:
         process.node.settings.usual_door_port = 0  # which is a lasting cloud's
         process.node.start()
         self._controller.start()
-        self._machines = [self._host.machine] if self._host.machine else []
-        self._starting = [gevent.spawn(self._host.start)]
-        self._starting += [gevent.spawn(self._add_host, process.node, f"fake{n}") for n in range(2, hosts + 1)]
-
-    def _add_host(self, controller: Node, name: str) -> None:
-        """Join one more simulated host to the cluster, with its own keys and state directory."""
-        folder = node_options.state_dir() / name
-        (folder / "mesh").mkdir(parents=True)
-        settings = replace(self._host.node.settings, state_dir=str(folder / "mesh"), host=name, socket_path="")
-        joining.join(settings, joining.mint_token(replace(controller.settings, door_port=controller.door_port)))
-        node = Node(settings)
-        machine = ComputeHost(
-            node, Settings(cluster_id=node.identity.cluster.hex(), state_dir=folder, address=LOOPBACK)
-        )
-        machine.open()
-        for agent in machine.agents():
-            node.serve(agent)
-        node.start()
-        self._machines.append(machine)
+        self._hosts = gevent.spawn(_start_hosts, process.node, hosts)
 
     def ready(self) -> None:
         """Wait until a server can be placed. How things stand then is what a reset goes back to."""
         with gevent.Timeout(READY_WITHIN_S, TimeoutError("a host did not connect to the controller")):
-            gevent.joinall(self._starting, raise_error=True)
-            for machine in self._machines:
-                machine.adoption.adopted.wait()
+            self._machines = self._hosts.get()
             while len(self._controller.liveness.alive()) < len(self._machines):
                 gevent.sleep(0.005)
         self._saved = SavedState(self._controller.store, self._controller.services.state_dir)
 
     def reset(self) -> None:
         """In a request. Other requests and operations that are under way are ended."""
+        from nova0.processes.ephemeral import hosts
+
         controller = self._controller
         self._gate.step_aside()
         with self._resetting, self._gate.closed(), controller.paused():
             for machine in self._machines:
-                self._remove_guests(machine)
-                for record in machine.volumes.records.all():
-                    machine.volumes.delete(record.volume)
+                hosts.clear(machine, controller.store)
             self._saved.restore()
             self.faults.forget()
             controller.services.tokens.forget()
@@ -100,16 +76,12 @@ class EphemeralProcess:
             if machine.exposure.known.ports:
                 machine.exposure.known.refresh()
 
-    def _remove_guests(self, machine: ComputeHost) -> None:
-        """Also those that the host has not heard of yet: their tombstones refuse what is on its way."""
-        assert isinstance(machine.driver, FakeDriver)
-        placed = InstanceRow.select(InstanceRow.uuid).where(InstanceRow.deleted_at.is_null())
-        # As a write, which comes after those of the requests that were ended.
-        uuids = self._controller.store.write(lambda: {row.uuid for row in placed})
-        for uuid in uuids | {record.uuid for record in machine.records.all()}:
-            machine.driver.stop_failing(uuid)
-            delete(machine.guests, uuid, LAST_GENERATION)
-        machine.networks.refresh_soon()
+
+def _start_hosts(controller: Node, count: int) -> list[ComputeHost]:
+    gevent.idle()  # The event loop imports the host code while it waits for other work, such as password hashes.
+    from nova0.processes.ephemeral import hosts
+
+    return hosts.start(controller, count)
 
 
 def _configure(folder: Path, url: str) -> None:
@@ -120,9 +92,6 @@ def _configure(folder: Path, url: str) -> None:
         "host": HOST,
         "my_ip": LOOPBACK,
         "compute_driver": "fake",
-        "network_driver": "none",
-        "volume_backends": ["auto"],
-        "fake.persist": False,
         "api.public_url": url,
         "mesh.listen": LOOPBACK,
         "mesh.mdns": False,
