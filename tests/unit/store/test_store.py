@@ -270,6 +270,7 @@ def test_a_short_read_that_takes_too_long_moves_off_the_event_loop(store, monkey
     monkeypatch.setattr(sqlite, "MAX_INLINE_S", 60.0)
     assert store.read_short(count) == (5000, get_native_id())
     monkeypatch.setattr(sqlite, "MAX_INLINE_S", -1.0)
+    monkeypatch.setattr(sqlite, "INLINE_PAUSE_S", 0.0)
     found, thread = store.read_short(count)
     assert found == 5000 and thread != get_native_id()
     monkeypatch.setattr(sqlite, "MAX_INLINE_S", 60.0)

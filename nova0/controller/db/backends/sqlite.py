@@ -29,7 +29,8 @@ QUIET_S = 1.0  # without a commit, until the journal is emptied
 LOOKS_MOST = 10  # and after so many in any case
 PAGES = 256  # given back to the file system in one transaction
 CACHED_STATEMENTS = 256  # A connection keeps this many prepared statements. A boot alone uses about 100.
-MAX_INLINE_S = 0.010  # A short read that takes longer on the event loop starts again on the reading thread.
+MAX_INLINE_S = 0.020  # A short read that takes longer on the event loop starts again on the reading thread.
+INLINE_PAUSE_S = 0.5  # All short reads then use the thread for this long, which limits the time lost on a slow machine.
 INLINE_CHECK_INSTRUCTIONS = 1000  # SQLite checks that limit after this many instructions, or about 15 wide rows.
 
 # SQLite has no sequences, and one writer at a time: nobody waits for this row. `witness` finds it in a journal.
@@ -163,6 +164,8 @@ class SqliteStore(Store):
         self._file = os.stat(path)
         self._emptying: gevent.Greenlet | None = None
         self._inline: InlineConnection | None = None  # It is None while a closure uses it.
+        self._inline_paused_until = 0.0
+        self._short_reads_on_thread = 0
         super().__init__(writing, [SqliteConnection(path, write=False)])
         self.read(lambda: DATABASE.schema_version())  # later the process may have no descriptor left
         with contextlib.suppress(peewee.DatabaseError):  # Without it, all reads use the thread.
@@ -176,22 +179,33 @@ class SqliteStore(Store):
         """
         let_others()
         connection = self._inline
-        if connection is None or any(self._readers.values()):
-            return self.read(closure)
+        has_other_work = sum(self._readers.values()) > self._short_reads_on_thread
+        if connection is None or has_other_work or time.monotonic() < self._inline_paused_until:
+            return self._read_short_on_thread(closure)
         job = Job(closure, {"inline": True, "shared": {}}, None)
         self._inline, connection.deadline = None, time.monotonic() + MAX_INLINE_S
         try:
             with connection.bound():
                 connection.begin_reading()
                 self._run(job)
+        except peewee.DatabaseError as error:
+            job.error = error
         finally:
             connection.abandon()
             self._inline = connection
         if isinstance(job.error, peewee.DatabaseError):
-            return self.read(closure)
+            self._inline_paused_until = time.monotonic() + INLINE_PAUSE_S
+            return self._read_short_on_thread(closure)
         if job.error is not None:
             raise job.error
         return job.value  # type: ignore[no-any-return]
+
+    def _read_short_on_thread(self, closure: Callable[[], T]) -> T:
+        self._short_reads_on_thread += 1
+        try:
+            return self.read(closure)
+        finally:
+            self._short_reads_on_thread -= 1
 
     def statements(self) -> int:
         return super().statements() + (self._inline.statements if self._inline else 0)
