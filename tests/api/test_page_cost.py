@@ -47,7 +47,7 @@ def count_work(store, work):
         work.append(DATABASE.rows(_ROWS_READ)[0][0] - before)
         return found
 
-    store.read = lambda closure: read(lambda: counted(closure))
+    store.read = store.read_short = lambda closure: read(lambda: counted(closure))
 
 
 def test_many_filters_by_property_cost_as_many_rows_as_match(tmp_path):
