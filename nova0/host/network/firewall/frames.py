@@ -38,7 +38,7 @@ def table(parts: Iterable[Table]) -> Table:
         "iifname vmap @entering",
     ]
     made.chains["forward"] = [
-        hook("filter", "forward", -200),
+        hook("filter", "forward", 10),  # This runs after br_netfilter has called the inet family, which sets the marks.
         "iifname vmap @senders",
         "oifname vmap @leaving",
         f"{marks.ANY} meta mark set 0",

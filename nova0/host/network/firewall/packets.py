@@ -15,6 +15,7 @@ LINK_LOCAL = "169.254.0.0/16"
 VXLAN_PORT = 4789
 ZONES_FROM = 0x4000  # zones of connection tracking below are left to others
 ALL, INTERNET, NONE = "all", "internet", "none"  # the option guest_nat
+_FROM_OTHER_DEVICES = 'iifname != "n0*" accept'  # This spares the host's packets, such as VXLAN, the set lookups.
 
 
 @dataclass(frozen=True)
@@ -62,11 +63,11 @@ def _bridged() -> dict[str, list[str]]:
     return {
         "arriving": [
             hook("filter", "prerouting", "raw"),
+            _FROM_OTHER_DEVICES,
             "ct zone set iifname map @zones goto untracked",
             "iifname @uplinks fib daddr type local drop",  # before a port of the host's own is handed on
         ],
         "untracked": [f"meta mark {marks.UNTRACKED} notrack", "meta pkttype { broadcast, multicast } notrack"],
-        "tracked": [hook("filter", "prerouting", "mangle"), "iifname @bridges goto marking"],
         "marking": [
             "ct state new,established ct direction original accept",
             f"ct state invalid meta mark set {marks.INVALID} accept",
@@ -105,7 +106,7 @@ def _forwarded(ways: Ways) -> dict[str, list[str]]:
         ],
         "forward": [
             hook("filter", "forward", "filter"),
-            "iifname . oifname @within accept",
+            "iifname . oifname @within goto marking",
             "iifname @bridges drop",
             "oifname @bridges drop",
             "iifname @uplinks goto leaving",
@@ -115,6 +116,7 @@ def _forwarded(ways: Ways) -> dict[str, list[str]]:
         ],
         "input": [  # guests have no business with the host, but answer it at their floating addresses
             hook("filter", "input", "filter"),
+            _FROM_OTHER_DEVICES,
             "iifname @bridges drop",
             "iifname @uplinks drop",
             "iifname @routers ct direction reply accept",
