@@ -14,6 +14,7 @@ from nova0.host.network.firewall import marks
 from nova0.host.network.firewall.nft import Set, Table, any_of, ranges
 from nova0.objects.network.topology import WITH_PORTS, Port, Rule, protocol_of
 
+MEMBERS = "members"  # The names of the sets of remote groups begin with this.
 _ANSWERS = {"icmp": {8: 0, 13: 14, 15: 16, 17: 18}, "icmpv6": {128: 129, 139: 140}}  # types, by that of the request
 
 
@@ -39,7 +40,8 @@ class Groups:
             other_way = [rule for rule in port.rules if rule.direction != direction]
             replies = [line for rule in other_way for line in self.allowing(rule, side, reply=True)]
             known = f"{marks.REPLY} : goto {self._named(f'{verb}_reply', [*replies, rest])}"
-            lines.insert(0, f"meta mark vmap {{ {known}, {marks.RELATED} : return, {marks.INVALID} : drop }}")
+            verdicts = f"{known}, {marks.RELATED} : return, {marks.INVALID} : drop"
+            lines.insert(0, f"meta mark != 0 meta mark vmap {{ {verdicts} }}")
         return self._named(verb, [*lines, rest])
 
     def _named(self, kind: str, lines: list[str]) -> str:
@@ -62,7 +64,7 @@ class Groups:
         if rule.remote_id is None:
             found = ranges(rule.remotes, version)
             return [any_of(found)] if found else []
-        name = f"members{version}_{self._word}_{rule.remote_id.replace('-', '')}"
+        name = f"{MEMBERS}{version}_{self._word}_{rule.remote_id.replace('-', '')}"
         if name not in self._table.sets:
             single = [one for one in rule.remotes if "/" not in one and (":" in one) == (version == 6)]
             self._table.sets[name] = Set.of(f"type ipv{version}_addr", single if version == 4 else map(_short, single))

@@ -14,6 +14,7 @@ from nova0.objects.fields import holds_control
 from nova0.system import programs
 
 NAMESPACE_TABLE = "nova0"  # in the namespace of each network and router
+_FAMILIES = ("bridge", "inet", "ip", "netdev")
 Range = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
@@ -74,7 +75,7 @@ def ranges(texts: Iterable[str], version: int) -> list[Range]:
 
 def whole(name: str, ruleset: Ruleset) -> str:
     """The text that replaces whatever tables of that name there are (`add` first, so that deleting never fails)."""
-    gone = "".join(f"add table {family} {name}\ndelete table {family} {name}\n" for family in ("bridge", "inet", "ip"))
+    gone = "".join(f"add table {family} {name}\ndelete table {family} {name}\n" for family in _FAMILIES)
     return gone + changes(name, {}, ruleset)
 
 
@@ -104,6 +105,8 @@ def _changes(where: str, old: Table, new: Table) -> list[str]:
         if old.sets.get(name) != wanted:
             lines += _elements(f"{where} {name}", old.sets.get(name), wanted)
     gone = [name for name in old.chains if name not in new.chains]
+    if where.startswith("netdev "):  # Older kernels delete a device's chains together with the device.
+        lines += [f"add chain {where} {name}" for name in gone]
     lines += [*rules, *(f"flush chain {where} {name}" for name in gone)]
     lines += [f"delete {_kind(one)} {where} {name}" for name, one in old.sets.items() if name not in new.sets]
     return lines + [f"delete chain {where} {name}" for name in gone]
