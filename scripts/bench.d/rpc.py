@@ -103,7 +103,7 @@ GOALS = (
     Goal("calls/s at 64 in flight, relative to oslo.messaging", "many.per_s", "oslo.messaging", least=80),
     Goal("calls/s at 64 in flight, relative to the fastest other library", "many.per_s", "", least=1.0),
     Goal("p50 of one call, relative to raw", "call.p50_us", "raw", most=2.0),
-    Goal("p50 of one call, relative to raw (stretch)", "call.p50_us", "raw", most=1.6),
+    Goal("p50 of one call, relative to raw (stretch)", "call.p50_us", "raw", most=1.5),
     Goal("casts/s, relative to raw", "cast.per_s", "raw", least=2.0),
     Goal("fan-out to 50, relative to NATS, with CURVE", "fanout.per_s", "nats-py", least=1.5),
     Goal(
