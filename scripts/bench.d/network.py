@@ -52,7 +52,7 @@ from tests.vm.hosts import Switch, run
 from tests.vm.networks import NetworkDrivers, StandIn, network_driver, python
 from tests.waiting import wait_until
 
-ROUNDS, LOAD_S, MEMBERS, HOSTS, CHANGES = 7, 1, 10_000, 200, 100
+ROUNDS, LOAD_S, MEMBERS, HOSTS, CHANGES = 5, 2, 10_000, 200, 100
 ONE_RULE = (
     "table inet plain { chain forward { type filter hook forward priority 0; ct state established,related accept; }; }"
 )
