@@ -19,13 +19,17 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
+from nova0.host.image.tiny import reseed
+from nova0.host.image.tiny.build import GUEST
 from nova0.host.image.tiny.packages import CannotBuild
+from nova0.objects import instant
 from nova0.objects.architecture import canonical
 from nova0.objects.capabilities import CONTAINER
 from nova0.system import atomic_file
 
 USER = "debian"
 PROPERTIES = {"os_distro": "debian", "os_admin_user": USER, "architecture": "x86_64"}
+MACHINE_PROPERTIES = PROPERTIES | {instant.PROTOCOL_PROPERTY: instant.PROTOCOL}
 PACKAGES = (
     "linux-image-cloud-amd64", "grub-pc-bin", "grub-common", "systemd-sysv", "dbus", "udev", "systemd-resolved",
     "netplan.io", "isc-dhcp-client", "cloud-init", "cloud-guest-utils", "fdisk", "openssh-server", "qemu-guest-agent",
@@ -45,7 +49,8 @@ FILES = {
         "datasource_list: [ ConfigDrive, OpenStack, NoCloud, None ]\napt_preserve_sources_list: true\nlocale: C.UTF-8\n"
     ),
     "boot/grub/grub.cfg": (  # the links lead to the newest kernel, also after an upgrade
-        "linux /vmlinuz root=LABEL=root ro console=tty0 console=ttyS0,115200\ninitrd /initrd.img\nboot\n"
+        "linux /vmlinuz root=LABEL=root ro init=/usr/lib/nova0/init console=tty0 console=ttyS0,115200\n"
+        "initrd /initrd.img\nboot\n"
     ),
 }
 GRUB_MODULES = ("biosdisk", "part_msdos", "ext2", "linux", "normal", "configfile", "echo")
@@ -65,6 +70,7 @@ def build(output_dir: Path, progress: Callable[[str], None] = lambda line: None)
         _packages(tree, PACKAGES, progress)
         for name, text in FILES.items():
             atomic_file.write(tree / name, text, 0o644, sync=False)
+        _add_instant_support(tree / "usr/lib/nova0")
         progress("building the boot loader")
         _run("chroot", str(tree), "grub-mkimage", "-O", "i386-pc", "-o", "/boot/grub/core.img",
              "-p", "(hd0,msdos1)/boot/grub", *GRUB_MODULES)  # fmt: skip
@@ -78,6 +84,15 @@ def build(output_dir: Path, progress: Callable[[str], None] = lambda line: None)
     made = output_dir / "debian.qcow2"
     progress(f"debian image ready: {made.stat().st_size / 1e6:.0f} MB in {output_dir}")
     return made
+
+
+def _add_instant_support(directory: Path) -> None:
+    """Install the first process, which lets the image stop as a template for instant servers."""
+    directory.mkdir()
+    directory.chmod(0o755)
+    atomic_file.write(directory / "init", Path(__file__).with_name("debian_init.sh").read_bytes(), 0o755, sync=False)
+    atomic_file.write(directory / "instant.sh", (GUEST / "instant.sh").read_bytes(), 0o644, sync=False)
+    atomic_file.write(directory / "reseed", reseed.program(), 0o755, sync=False)
 
 
 def container_properties() -> dict[str, str]:

@@ -16,9 +16,10 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
-from nova0.host.image.tiny import drivers, elf, packages
+from nova0.host.image.tiny import drivers, elf, packages, reseed
 from nova0.host.image.tiny.packages import CannotBuild
 from nova0.host.image.tiny.ramdisk import Ramdisk
+from nova0.objects import instant
 from nova0.objects.architecture import DEBIAN_NAMES, canonical
 from nova0.system import atomic_file
 
@@ -38,8 +39,9 @@ PROPERTIES = {
     "os_distro": "nova0-tiny",
     "os_command_line": "console=ttyS0 quiet cryptomgr.notests",
     "architecture": "x86_64",
+    instant.PROTOCOL_PROPERTY: instant.PROTOCOL,
 }
-ARM_PROPERTIES = PROPERTIES | {
+ARM_PROPERTIES = {name: value for name, value in PROPERTIES.items() if name != instant.PROTOCOL_PROPERTY} | {
     "hw_machine_type": "virt",
     "os_command_line": "console=ttyAMA0 quiet cryptomgr.notests",
     "architecture": "aarch64",
@@ -153,6 +155,11 @@ def _ramdisk(tree: Path, modules: Path, arch: str) -> Ramdisk:
         guest.file(f"lib/modules/{stage}", "".join(f"{module.name.split('.ko')[0]}.ko\n" for module in order).encode())
     guest.file("init", (GUEST / "init.sh").read_bytes(), 0o755)
     guest.file("usr/sbin/chpasswd", (GUEST / "chpasswd.sh").read_bytes(), 0o755)
+    for name in ("instant.sh", "clone.sh"):
+        guest.file(f"usr/lib/nova0/{name}", (GUEST / name).read_bytes())
+    if arch == "amd64":
+        guest.file("usr/lib/nova0/reseed", reseed.program(), 0o755)
+    guest.link("etc/machine-id", "/var/lib/machine-id")
     guest.file("etc/stop.sh", (GUEST / "stop.sh").read_bytes(), 0o755)
     guest.file("etc/acpi/PWRF/00000080", b"#!/bin/sh\nexec /bin/poweroff\n", 0o755)
     return guest

@@ -71,8 +71,8 @@ fi
 [ -s /etc/dropbear/ed25519 ] || dropbearkey -t ed25519 -f /etc/dropbear/ed25519 >/dev/null 2>&1
 passwords=-s
 grep -q '^root:\$' /etc/shadow && passwords=
-dropbear -r /etc/dropbear/ed25519 $passwords
-for port in /dev/vport*; do # the only one is the guest agent's
+[ -e /run/ssh-started ] || dropbear -r /etc/dropbear/ed25519 $passwords
+for port in /dev/vport*p1; do # The first port is the guest agent's.
   [ -e "$port" ] && qemu-ga --path "$port" --statedir /run >/dev/null 2>&1 &
 done
 address=$(ip -4 -o addr show dev "${first:-lo}" scope global | sed -n 's,.* inet \([0-9.]*\)/.*,\1,p' | head -n 1)

@@ -1,7 +1,9 @@
 #!/bin/sh
 # What udhcpc calls: addresses, MTU, routes (option 121 replaces the router option, RFC 3442), DNS.
 case $1 in
-deconfig) ip -4 addr flush dev "$interface" ;;
+deconfig) # A clone may already have connections on its address when udhcpc starts.
+  if [ -e /run/keep-address ]; then rm /run/keep-address; else ip -4 addr flush dev "$interface"; fi
+  ;;
 bound | renew)
   [ -n "$mtu" ] && ip link set "$interface" mtu "$mtu"
   ip addr replace "$ip/${mask:-24}" dev "$interface"

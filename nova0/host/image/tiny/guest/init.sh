@@ -39,4 +39,7 @@ fi
 mkdir -p /root/.ssh /var/log /var/lib
 chmod 700 /root /root/.ssh
 acpid -c /etc/acpi -l /dev/null # early: a power button nobody hears is lost
+. /usr/lib/nova0/instant.sh
+if is_template; then . /usr/lib/nova0/clone.sh; fi
+[ -s /var/lib/machine-id ] || new_machine_id /var/lib/machine-id
 exec /bin/busybox init
