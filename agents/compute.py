@@ -23,6 +23,7 @@ from nova0.host.operations import (
     disks,
     firmware,
     incoming,
+    instant,
     interfaces,
     outgoing,
     power_off,
@@ -336,6 +337,11 @@ class ComputeAgent(ComputeAPI):
     def run_pending_deletes(self) -> None:
         """Remove what is left of guests whose delete was cut short."""
         adopt.finish_deletes(self._guests)
+
+    @every(300)
+    def clean_templates(self) -> None:
+        """Delete the templates of instant servers that have not been used lately."""
+        instant.clean(self.machine.driver)
 
     @every(2400)
     def run_image_cache_manager_pass(self) -> None:

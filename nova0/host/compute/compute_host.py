@@ -34,6 +34,7 @@ from nova0.host.network.network_driver import NetworkDriver
 from nova0.host.network.none import NoopNetworkDriver
 from nova0.host.network.physical import segments
 from nova0.host.network.wireguard import underlay
+from nova0.host.operations import instant
 from nova0.host.operations.adopt import Adoption
 from nova0.host.operations.running import keep_posted_password
 from nova0.host.virt import capabilities
@@ -131,6 +132,7 @@ class ComputeHost:
             tunnel_address=s.tunnel_address,
         )
         self._open_guests_files()
+        instant.recover(self.driver)
         self._open_volumes()
         network_driver = self._network_driver()
         metadata = None if isinstance(network_driver, NoopNetworkDriver) else self._metadata_server()
@@ -179,6 +181,7 @@ class ComputeHost:
             underlay=lambda: network_driver.underlay.end if network_driver.underlay else None,
             carries=network_driver.carries,
             pools=self.volumes.pools,
+            templates_mb=lambda: instant.disk_usage_mb(self.driver),
             shared=self.guests.shared,
             troubles=self._troubles,
             need_fencing=self.self_fence.need_fencing,

@@ -18,6 +18,7 @@ from oslo_config import cfg
 from nova0.config import CONF
 from nova0.host.disk.shared_storage import ID_FILE, SharedStorage
 from nova0.host.guests import lease
+from nova0.host.virt.clones import templates_directory
 from nova0.host.virt.driver import Driver
 from nova0.host.virt.driver_loader import find, load_driver
 from nova0.objects.errors import DriverError, NetworkError
@@ -49,6 +50,9 @@ class Removal:
         removed = self._driver().sweep()
         (self.state_dir / "instances-records" / lease.FILE).unlink(missing_ok=True)  # which ends its watchdog
         shutil.rmtree(self.state_dir / "images" / "_transfers", ignore_errors=True)  # copies of their disks
+        if (templates := templates_directory(self.state_dir)).exists():
+            shutil.rmtree(templates, ignore_errors=True)
+            removed.append("the templates of instant servers")
         if self.network_driver == "linux":
             from nova0.host.network.linux import LinuxNetworkDriver
 

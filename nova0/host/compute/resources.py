@@ -105,8 +105,9 @@ class Resources:
         carries: Callable[[], Carries] = Carries,
         pools: Callable[[], tuple[Pool, ...]] = tuple,
         ipv6_addresses: Callable[[], list[str]] = list,
+        templates_mb: Callable[[], int] = int,
     ) -> None:
-        self._ipv6_addresses = ipv6_addresses
+        self._ipv6_addresses, self._templates_mb = ipv6_addresses, templates_mb
         self._ranges, self._underlay, self._carries, self._pools = ranges, underlay, carries, pools
         self._driver, self._conductor, self._guest_nat = driver, conductor, guest_nat
         self._address, self._tunnel_address, self._notes = address, tunnel_address, notes or []
@@ -134,6 +135,7 @@ class Resources:
         drivers = tuple(capabilities.of(type(part)) for part in self._driver.parts())
         may_use_vlans = carries.physical_networks.keys() - {DEFAULT_PHYSICAL_NETWORK}
         lacks = [lacking(measured.host, one) for one in carries.kernel_lacks if one != "vlan" or may_use_vlans]
+        reserved_disk_mb = CONF.reserved_host_disk_mb + self._templates_mb()
         return msgspec.structs.replace(
             measured,
             carries=carries,
@@ -150,7 +152,7 @@ class Resources:
             ipv6_addresses=self._ipv6_addresses()[:MOST],
             underlay=self._underlay(),
             reserved_memory_mb=measured.reserved_memory_mb or CONF.reserved_host_memory_mb,
-            reserved_disk_gb=measured.reserved_disk_gb or -(-CONF.reserved_host_disk_mb // 1024),
+            reserved_disk_gb=measured.reserved_disk_gb or -(-reserved_disk_mb // 1024),
             reserved_vcpus=measured.reserved_vcpus or CONF.reserved_host_cpus,
             cpu_allocation_ratio=CONF.cpu_allocation_ratio,
             ram_allocation_ratio=CONF.ram_allocation_ratio,

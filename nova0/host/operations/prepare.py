@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from nova0.host.guests.guests import OFF, Guests, Progress
 from nova0.host.guests.records import Record, without_password
 from nova0.host.metadata import vendor_data
+from nova0.host.operations import instant
 from nova0.host.virt import capabilities
 from nova0.host.virt.driver import GuestDisks, config_drive_name
 from nova0.objects.capabilities import EXTERNAL
@@ -39,6 +40,8 @@ def prepare(guests: Guests, instance: Instance, networks: list[NetworkView], pro
         disks = _fetch_images(guests, instance, progress, from_image=True)  # a slow image takes nobody's turn
         with _turn(guests, instance):
             _make(guests, instance, networks, progress, disks)
+        if instant.is_requested(instance):
+            instant.prepare(guests, instance)
         return guests.info(instance.uuid)
 
 

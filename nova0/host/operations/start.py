@@ -10,6 +10,7 @@ from __future__ import annotations
 import time
 
 from nova0.host.guests.guests import Guests
+from nova0.host.operations import instant
 from nova0.host.operations.prepare import redefine
 from nova0.host.virt.driver import Found
 from nova0.mesh.errors import Busy, CallTimeout, Unreachable
@@ -48,6 +49,7 @@ def start_with_permission(guests: Guests, uuid: str, generation: int, found: Fou
     crash_point("host.start.permitted")
     record = guests.record(uuid, generation)
     guests.disk(uuid, record.instance.disk)  # raises where its shared storage is away
+    as_clone = record.started_at is None and instant.is_requested(record.instance)
     record.leased, record.run, record.by_person, record.started_at = True, True, False, time.time()
     record.mirroring = None  # it ended with the guest before
     guests.records.keep(record)
@@ -64,7 +66,10 @@ def start_with_permission(guests: Guests, uuid: str, generation: int, found: Fou
             "again",
             expired=True,
         )
-    guests.driver.start(uuid)
+    if not as_clone:
+        guests.driver.start(uuid)
+    elif not instant.start(guests, record.instance, generation):  # The attempt may have used up the lease.
+        start_with_permission(guests, uuid, generation, guests.driver.find(uuid))
     crash_point("host.start.started")
 
 

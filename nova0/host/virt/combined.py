@@ -27,8 +27,8 @@ _BY_SERVER = (
 )  # fmt: skip
 # Only the driver of virtual machines has these features.
 _OF_FIRST = (
-    "check_shared_disk", "grow_disk", "keep_watchdog", "keeps_guests", "live_migration", "needs_files", "nodes",
-    "owner", "volumes",
+    "check_shared_disk", "clones", "grow_disk", "keep_watchdog", "keeps_guests", "live_migration", "needs_files",
+    "nodes", "owner", "volumes",
 )  # fmt: skip
 
 

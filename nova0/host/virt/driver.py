@@ -17,6 +17,7 @@ from nova0.drivers.findings import OK, Finding, Look, refusal
 from nova0.host.disk import ownership
 from nova0.host.disk.ownership import Owner
 from nova0.host.virt import compat
+from nova0.host.virt.clones import GuestClones
 from nova0.host.virt.consoles import GuestConsoles
 from nova0.host.virt.live_migration import LiveMigration
 from nova0.host.virt.volumes import GuestVolumes
@@ -307,6 +308,10 @@ class Driver(ABC):
 
     def volumes(self) -> GuestVolumes:
         raise NotSupported(f"{self.host}: the {self.name} driver does not support volumes")
+
+    def clones(self) -> GuestClones:
+        """Return the part of the driver that starts instant servers. Without one, such servers boot normally."""
+        raise NotSupported(f"{self.host}: the {self.name} driver does not support instant servers")
 
     def nodes(self) -> Nodes:
         """Return the machines that a bare-metal driver manages."""

@@ -4,7 +4,7 @@ libvirt's virt-aa-helper writes a profile for each guest. Two kinds of rule are 
 
 - The helper reads each disk to find its backing file, but its own profile covers only well-known directories and
   file name suffixes. A guest whose base image the helper cannot read is denied that image.
-- The helper adds no rules for the UNIX sockets of volumes and of live migrations.
+- The helper adds no rules for the UNIX sockets of volumes, live migrations and clones, nor for a clone's memory.
 
 The rules are kept in a marked section for each state directory. Other lines of the same files are preserved.
 """
@@ -50,7 +50,7 @@ class Rules:
         state = _escaped(self.state_dir)
         return [
             f'"{state}/images/_nbd/*" rw,',  # volumes
-            f'"{state}/images/_transfers/*-nbd" rw,',  # the disks of a guest that leaves
+            f'"{state}/images/_transfers/*-{{nbd,id,mem,out}}" rw,',  # the disks of a guest that leaves, and cloning
             f'"{state}/instances/*/{{ram,nbd}}" rw,',  # the memory and the disks of a guest that arrives
         ]
 

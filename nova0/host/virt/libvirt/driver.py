@@ -23,6 +23,7 @@ from nova0.host.disk import copies, file_server, ownership
 from nova0.host.disk.ownership import Owner
 from nova0.host.image import cache
 from nova0.host.virt import qemu_watchdog
+from nova0.host.virt.clones import GuestClones
 from nova0.host.virt.driver import Driver, Found, GuestDisks
 from nova0.host.virt.libvirt import (
     apparmor,
@@ -139,6 +140,7 @@ class LibvirtDriver(Driver):
         self._owner = ownership.ours()
         self._ours: set[str] = set()  # uuids seen as ours; which of libvirt's events are for us
         self._events: Events | None = None
+        self._clones: GuestClones | None = None
         uri = CONF.libvirt.connection_uri if connection_uri is None else connection_uri
         self._apparmor = apparmor.Rules(state_dir, cache.configured_directory(state_dir))
         self.connection = Connection(host, state_dir, uri, self._subscribe)
@@ -367,6 +369,12 @@ class LibvirtDriver(Driver):
 
     def volumes(self) -> DomainVolumes:
         return DomainVolumes(self.host, self._call, self.on_guest, self._slow)
+
+    def clones(self) -> GuestClones:
+        from nova0.host.virt.libvirt.instant.clones import DomainClones
+
+        self._clones = self._clones or DomainClones(self)
+        return self._clones
 
     def attach_interface(self, instance: Instance, port: Port) -> None:
         element = guest_xml.interface(port, instance.image_properties)

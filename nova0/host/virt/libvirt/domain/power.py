@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.host.virt.libvirt import confinement
-from nova0.host.virt.libvirt.domain import interfaces
+from nova0.host.virt.libvirt.domain import clone_memory, interfaces
 from nova0.host.virt.libvirt.domain_state import STOPPED
 from nova0.host.virt.libvirt.library import libvirt
 from nova0.objects.errors import DriverError
@@ -15,6 +15,7 @@ def start(domain: Any) -> None:
     """From its saved memory, where it has some."""
     state = domain.state()[0]
     if state in STOPPED:
+        clone_memory.detach_saved_guest(domain)
         domain.create()
         confinement.bound(domain)
     elif state == libvirt.VIR_DOMAIN_PMSUSPENDED:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 import xml.etree.ElementTree as ET
 
+from nova0.host.virt.libvirt.domain import clone_memory
 from nova0.mesh.errors import NotAllowed
 
 _PLAIN = re.compile(r"[A-Za-z0-9_.:+-]{0,64}")
@@ -34,6 +35,8 @@ def domain(theirs: bytes, ours: str) -> str:
             )
     _one(made, "os/type").set("machine", _plain(_one(source, "os/type").get("machine", "")))
     _take_cpu(source, made)
+    if clone_memory.has_backend(source):
+        clone_memory.set_backend(made)
     devices, wanted = _one(made, "devices"), _devices(source)
     there = _devices(made)
     if differing := sorted(wanted.keys() ^ there.keys()):
