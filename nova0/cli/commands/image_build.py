@@ -159,7 +159,7 @@ def _debian(args: argparse.Namespace, folder: Path, admin: "Cloud | None") -> No
             print(f"{made}: upload it with `nova0 image add {shlex.quote(str(made))} --user {debian.USER}`")
             return
         source = adding_images.Source(
-            place=str(made), name="debian", properties=dict(debian.PROPERTIES), min_ram_mb=MIN_RAM_MB
+            place=str(made), name="debian", properties=dict(debian.MACHINE_PROPERTIES), min_ram_mb=MIN_RAM_MB
         )
         progress = Progress()
         try:

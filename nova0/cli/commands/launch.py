@@ -17,6 +17,9 @@ space. The command does not wait for an ISO to boot: use `nova0 vnc` to see its 
 With --wait, the command also waits until cloud-init or the tiny image has run the user data, and exits with code 1 if
 that fails. --lan gives the server an address on the LAN (see `nova0 network lan`) and allows all traffic from there.
 
+--instant clones the server from a booted template. The project's first such server of an image and a flavor on a host
+creates the template. A server that cannot be cloned boots normally, and the command prints the reason.
+
 Choosing a host requires the admin role. If OS_CLOUD is not set, --host uses the `nova0-admin` credentials to create the
 server in your project, with a copy of your public key.
 
@@ -45,6 +48,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("name", nargs="?", metavar="NAME", help="name of the new server (default: generated)")
     parser.add_argument("--container", action="store_true", help="start a container instead of a virtual machine")
+    parser.add_argument("--instant", action="store_true", help="clone the server from a booted template")
     parser.add_argument("--flavor", metavar="FLAVOR", help="flavor (default: the smallest that fits the image)")
     sizes.configure(parser)
     parser.add_argument("--network", metavar="NETWORK", help="network, or none for no network (default: private)")
@@ -76,7 +80,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.machine import settings
     from nova0.cli.output import Progress, show_json
-    from nova0.cli.servers import host_view, launching, provisioning, servers
+    from nova0.cli.servers import host_view, instant, launching, provisioning, servers
 
     cloud = Cloud.of(args)
     progress = Progress(quiet=args.json)
@@ -88,8 +92,10 @@ def run(args: argparse.Namespace) -> int:
     # The warning comes before the wait, because a guest without DHCP may never become ready.
     for line in host_view.firewall_warnings(cloud, settings.folder(args)):
         print(f"warning: {terminal.cell(line)}", file=sys.stderr, flush=True)
+    is_clone = None
     if args.no_wait:
         progress.end()
+        instant.warn_of_image(args.name, args.instant, image)
         server = cloud.get("compute", f"/servers/{server_id}")["server"]
     else:
         try:
@@ -106,6 +112,7 @@ def run(args: argparse.Namespace) -> int:
             raise launching.interrupted(cloud, args.name) from None
         finally:
             progress.end()
+        is_clone = instant.report(cloud, server, image)
         if args.user_data and not args.wait and (failure := provisioning.early_failure(cloud, server_id)):
             print(f"warning: {failure}: see `nova0 log {servers.typed(args.name)}`", file=sys.stderr)
     addresses = servers.addresses(server)
@@ -113,7 +120,7 @@ def run(args: argparse.Namespace) -> int:
     if args.json:
         stages = {stage: round(seconds, 2) for stage, seconds in progress.stages}
         shown = {"id": server_id, "name": args.name, "status": server["status"], "addresses": addresses}
-        show_json({**shown, "lan_address": lan_address, "stages": stages})
+        show_json({**shown, "lan_address": lan_address, "stages": stages, "instant": is_clone})
     elif args.no_wait:
         print(f"{args.name} is being created: see `nova0 ps`")
     elif image.get("disk_format") == "iso":

@@ -24,6 +24,7 @@ from nova0.cli.servers import built_images, host_view, login_key, servers, short
 from nova0.controller.compute.expiry.times import EXPIRES_AT
 from nova0.disk_image.layout import ROOT_TAR
 from nova0.objects.capabilities import CONTAINER
+from nova0.objects.instant import SERVER_PROPERTY
 
 STAGE_OF_TASK = {
     None: "scheduling",
@@ -57,6 +58,8 @@ def create(
 
     A known distribution that the cloud lacks is downloaded first, which `progress` shows.
     """
+    if getattr(args, "instant", False) and args.container:
+        raise Failure("--instant cannot be combined with --container: only virtual machines can be cloned", code=2)
     given, images = sizes.requested(args), list(cloud.pages("image", "/images", "images"))
     flavors = cloud.get("compute", "/flavors/detail")["flavors"]
     if is_container := getattr(args, "container", False):
@@ -92,6 +95,8 @@ def create(
         body["block_device_mapping_v2"] = [kinds | {"uuid": id} for id in volume_ids]
     if args.expires:
         body["metadata"] = {EXPIRES_AT: args.expires}
+    if getattr(args, "instant", False):
+        body.setdefault("metadata", {})[SERVER_PROPERTY] = "true"
     if is_missing and is_container:
         image = built_images.add(cloud, args.image, CONTAINER, progress or Progress(quiet=True), public=False)
     elif is_missing:
