@@ -53,6 +53,12 @@ FILES = {
         "initrd /initrd.img\nboot\n"
     ),
 }
+_HIDE_BOOT_ID = """\
+# The kernel chooses the boot ID when it is first read. udev must not do that in a template for instant servers.
+if [ $$ = 1 ] && [ "$(cat /sys/class/dmi/id/product_sku 2>/dev/null)" = nova0-template ]; then
+  mount -o bind /dev/null /proc/sys/kernel/random/boot_id
+fi
+"""
 GRUB_MODULES = ("biosdisk", "part_msdos", "ext2", "linux", "normal", "configfile", "echo")
 # what every GRUB of Debian's reads
 EXT4 = "^metadata_csum_seed,^orphan_file,^64bit"
@@ -68,9 +74,9 @@ def build(output_dir: Path, progress: Callable[[str], None] = lambda line: None)
     with _work_directory(output_dir, NEEDED) as work:
         tree, disk = work / "tree", work / "disk.raw"
         _packages(tree, PACKAGES, progress)
+        _add_instant_support(tree)
         for name, text in FILES.items():
             atomic_file.write(tree / name, text, 0o644, sync=False)
-        _add_instant_support(tree / "usr/lib/nova0")
         progress("building the boot loader")
         _run("chroot", str(tree), "grub-mkimage", "-O", "i386-pc", "-o", "/boot/grub/core.img",
              "-p", "(hd0,msdos1)/boot/grub", *GRUB_MODULES)  # fmt: skip
@@ -86,9 +92,11 @@ def build(output_dir: Path, progress: Callable[[str], None] = lambda line: None)
     return made
 
 
-def _add_instant_support(directory: Path) -> None:
+def _add_instant_support(tree: Path) -> None:
     """Install the first process, which lets the image stop as a template for instant servers."""
-    directory.mkdir()
+    atomic_file.write(tree / "etc/initramfs-tools/conf.d/nova0", _HIDE_BOOT_ID, 0o644, sync=False)
+    _run("chroot", str(tree), "update-initramfs", "-u")
+    (directory := tree / "usr/lib/nova0").mkdir()
     directory.chmod(0o755)
     atomic_file.write(directory / "init", Path(__file__).with_name("debian_init.sh").read_bytes(), 0o755, sync=False)
     atomic_file.write(directory / "instant.sh", (GUEST / "instant.sh").read_bytes(), 0o644, sync=False)

@@ -9,6 +9,7 @@ if is_template; then
   python3 -c 'import cloudinit.cmd.main, cloudinit.sources.DataSourceOpenStack'
   mount -o remount,rw /
   rm -f /etc/ssh/ssh_host_* # cloud-init creates new host keys.
+  umount /proc/sys/kernel/random/boot_id # The initramfs has hidden it.
   become_clone
   new_machine_id /etc/machine-id
 fi

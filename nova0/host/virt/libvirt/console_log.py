@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import os
 import stat
-from contextlib import suppress
 from pathlib import Path
 
 MOST_BYTES = 4 * 1024 * 1024
@@ -40,13 +39,6 @@ def trim(path: Path) -> bool:
     except OSError:
         return False
     return True
-
-
-def replace(path: Path, text: str) -> None:
-    """Replace the log of a stopped guest with `text`. A log that cannot be written stays as it is."""
-    with suppress(OSError), os.fdopen(_open(path, os.O_RDWR), "r+b") as log:
-        log.truncate(0)
-        log.write(text.encode())
 
 
 def _open(path: Path, flags: int) -> int:
