@@ -20,7 +20,7 @@ from nova0.config import CONF
 from nova0.host.disk import ownership
 from nova0.host.virt.clones import GuestClones
 from nova0.host.virt.driver import disk_name
-from nova0.host.virt.libvirt import confinement, console_log, guest_xml
+from nova0.host.virt.libvirt import confinement, guest_xml
 from nova0.host.virt.libvirt.domain import power
 from nova0.host.virt.libvirt.domain.backup import OnDomain
 from nova0.host.virt.libvirt.instant import device_state, domain_xml, handshake, requirements, root_disk, templates
@@ -32,6 +32,7 @@ from nova0.host.virt.libvirt.migration.peer_to_peer import Hypervisor
 from nova0.objects.errors import DriverError, InstanceNotFound
 from nova0.objects.instance import Instance
 from nova0.objects.instant import BOOTED_NOTE, CLONED_NOTE
+from nova0.system import atomic_file
 from nova0.system.crashpoints import crash_point
 from nova0.system.threads import offload
 
@@ -216,7 +217,17 @@ class DomainClones(GuestClones):
         return "cloning failed on its host: an administrator can find the error in the host's log"
 
     def _note(self, uuid: str, line: str) -> None:
-        offload(console_log.replace, self._directory(uuid) / guest_xml.CONSOLE_LOG, line and f"{line}\n")
+        """Replace the console log of a stopped guest with one line, or empty it."""
+
+        def write() -> None:
+            with atomic_file.writing(self._directory(uuid) / guest_xml.CONSOLE_LOG, sync=False) as log:
+                self._driver.owner().descriptor(log.fileno())
+                log.write(f"{line}\n".encode() if line else b"")
+
+        try:
+            offload(write)
+        except OSError as error:
+            LOG.warning("%s: cannot write the console log of server %s: %s", self._host, uuid, error)
 
     def _remove_temporary_files(self, uuid: str) -> None:
         for suffix in (CHANNEL, MEMORY, STATE):

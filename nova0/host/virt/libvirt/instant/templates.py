@@ -1,6 +1,6 @@
 """Stores a host's templates. They are a cache: any of them can be deleted at any time, also while its clones run.
 
-Only the agent's user can enter the directory. Its files are not synced, so they are kept under the host's boot ID and
+Only the agent's user can enter the directory. Not all files are synced, so they are kept under the host's boot ID and
 never used after a reboot. All methods block, and raise OSError.
 """
 
@@ -37,7 +37,7 @@ class Templates:
         self._create()
         directory = self._current / key
         root_disk.copy(disk, directory / DISK)
-        memory.replace(directory / MEMORY)
+        atomic_file.move(memory, directory / MEMORY)
         atomic_file.write(directory / STATE, state, sync=False)
 
     def discard(self, key: str) -> None:
