@@ -38,6 +38,7 @@ nav:
       - how-to/troubleshooting.md
       - how-to/trace.md
       - how-to/servers.md
+      - how-to/instant-servers.md
       - how-to/from-incus.md
       - how-to/images.md
       - how-to/install-from-iso.md

@@ -1,0 +1,87 @@
+"""Measures the time from a request for a tiny server to its SSH banner, as a clone and as a cold boot. It needs root.
+
+The guests are emulated. Each is deleted before the next round, and the template exists before the first round.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+import tempfile
+import time
+from pathlib import Path
+from statistics import median
+
+from specification import measured, write_block
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
+
+from nova0.host.image.tiny.build import build, recipe
+from nova0.objects.instant import CLONED_NOTE, SERVER_PROPERTY
+from tests.vm.hosts import Switch
+from tests.vm.test_operations import RealCloud
+from tests.vm.test_three_hosts import Lab
+from tests.waiting import wait_until
+
+KEPT = Path(tempfile.gettempdir()) / "nova0-tests"  # The tests keep the image and libvirt's cache here too.
+
+
+def time_to_banner(lab: Lab, cloud: RealCloud, *, instant: bool) -> float:
+    """Create a server, return the seconds until it sends its SSH banner, and delete it."""
+    server = {"name": "one", "imageRef": cloud.image, "flavorRef": "small", "networks": [{"uuid": cloud.network}]}
+    server |= {"key_name": "mine", "metadata": {SERVER_PROPERTY: str(instant)}}
+    start = time.perf_counter()
+    uuid = cloud.request("POST", "/v2.1/servers", {"server": server}).json()["server"]["id"]
+    log = lab.first.state_dir / "instances" / uuid / "console.log"
+
+    def ready() -> list[str]:
+        line, complete, _ = (log.read_text() if log.exists() else "").partition("nova0-tiny ready:")[2].partition("\n")
+        return line.split()[1:] if complete else []
+
+    [address] = wait_until(ready, "the guest is ready", timeout_s=120, interval_s=0.005)
+    if lab.first.within(cloud.network, "bash", "-c", f"exec 3</dev/tcp/{address}/22; head -c 4 <&3") != "SSH-":
+        raise SystemExit("bench: the guest sent no SSH banner")
+    seconds = time.perf_counter() - start
+    if log.read_text().startswith(CLONED_NOTE) != instant:
+        raise SystemExit(f"bench: the server did not start as requested: {log.read_text()[:300]}")
+    cloud.rested(uuid)
+    cloud.request("DELETE", f"/v2.1/servers/{uuid}")
+    wait_until(lambda: cloud.request("GET", f"/v2.1/servers/{uuid}").status_code == 404, "the server is deleted")
+    return seconds
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="scripts/bench instant", description=__doc__)
+    parser.add_argument("--rounds", type=int, default=7, help="number of rounds (default: 7)")
+    rounds = parser.parse_args().rounds
+    image = KEPT / f"tiny-{recipe()}"
+    if not (image / "tiny.json").exists():
+        build(image)
+    switch = Switch(f"n0b{os.getpid()}")
+    try:
+        lab = Lab(switch, max(KEPT.glob("libvirt-cache-without-kvm-*"), default=None), image, hosts=1)
+        try:
+            lab.start()
+            with lab.first.inside():
+                cloud = RealCloud(lab)
+                key = {"name": "mine", "public_key": cloud.sql("SELECT public_key FROM keypair")[0][0]}
+                cloud.request("POST", "/v2.1/os-keypairs", {"keypair": key})
+                first = time_to_banner(lab, cloud, instant=True)
+                times = [[time_to_banner(lab, cloud, instant=one) for one in (True, False)] for _ in range(rounds)]
+        finally:
+            lab.end()
+    finally:
+        switch.close()
+    clone, cold = (median(column) for column in zip(*times, strict=True))
+    text = (
+        f"{measured()}, as medians of {rounds} alternating rounds with emulated guests: an instant `tiny` server sends "
+        f"its SSH banner {clone:.2f} s after the request, and a cold boot takes {cold:.2f} s. The ratio is "
+        f"{clone / cold:.2f}. The first instant server, which also creates the template, took {first:.2f} s."
+    )
+    print(text)
+    write_block("bench instant", text)
+
+
+if __name__ == "__main__":
+    main()
