@@ -61,7 +61,7 @@ class Volumes:
                 self._records.keep(record)
             if direct:
                 self.connectors.disconnect(id)
-            elif self.connectors.connect(id, connection) is None and not self._driver.simulated:
+            elif self.connectors.connect(id, connection, volume.multiattach) is None and not self._driver.simulated:
                 raise VolumeError(
                     f"volume {volume.volume_id} uses the fake back end and cannot be attached to a real guest"
                 )

@@ -23,6 +23,7 @@ from nova0.host.guests.locks import Locks
 from nova0.host.volumes import peer_sockets, storage_daemon
 from nova0.host.volumes.driver import Machine
 from nova0.host.volumes.encryption import unlocking
+from nova0.host.volumes.relay import process as relay
 from nova0.host.volumes.storage_daemon import Command, StorageDaemon
 from nova0.objects.errors import NoSpace, VolumeError
 from nova0.objects.fields import Uuid
@@ -51,8 +52,10 @@ declare(
 
 
 class Connectors:
-    """One for each attachment. Nothing of them is on disk but their sockets: one that has ended comes back only by the
-    conductor's word. All raise VolumeError, which names this host."""
+    """One for each attachment. A connector that has exited is restarted only with the conductor's permission.
+
+    An unencrypted NBD volume with a single writer gets a relay, and any other volume a QEMU storage daemon. All methods
+    raise VolumeError, which names this host."""
 
     def __init__(self, machine: Machine) -> None:
         self._machine, self._folder = machine, machine.state_dir / FOLDER
@@ -87,8 +90,10 @@ class Connectors:
         """Where the guest's QEMU finds the volume once it is connected: NBD, raw, the export without a name."""
         return self._machine.state_dir / SOCKETS / attachment_id
 
-    def connect(self, attachment_id: str, connection: Connection) -> Path | None:
-        """Its `socket`; None for a pretended volume. May be repeated; another connection replaces the one before."""
+    def connect(self, attachment_id: str, connection: Connection, multiattach: bool = False) -> Path | None:
+        """Return the attachment's `socket`, or None for a simulated volume. A new connection replaces the old one.
+
+        `multiattach` rules out a relay, whose replay could overwrite the newer writes of another guest."""
         with self._errors(attachment_id), self._locks.hold(attachment_id):
             if isinstance(connection.target, FakeTarget):
                 self._pretended.add(attachment_id)
@@ -99,24 +104,34 @@ class Connectors:
                 raise VolumeError(f"{path} is too long for a socket: set a shorter state_path")
             digest = "c" + hashlib.sha256(msgspec.json.encode(connection)).hexdigest()[:24]
             if attachment_id in self.outdated or digest not in self._serves(attachment_id):
-                self.disconnect(attachment_id)
+                self._stop(attachment_id)
                 try:
-                    self._start(attachment_id, connection, digest)
+                    self._start(attachment_id, connection, digest, multiattach)
                 except Exception:
-                    self.disconnect(attachment_id)
+                    self._stop(attachment_id)
                     raise
             self._used.set()
             return path
 
     def disconnect(self, attachment_id: str) -> None:
-        """One that is not there is no error. A connector holds no bytes: what it has acknowledged is on the volume."""
+        """Stop the connector of a disk that its guest no longer uses, and drop its journal. It need not exist."""
         with self._errors(attachment_id), self._locks.hold(attachment_id):
+            self._stop(attachment_id)
+            relay.remove_files(self.socket(attachment_id))
+
+    def _stop(self, attachment_id: str) -> None:
+        """Stop a connector. If its journal has unflushed writes, keep the files that its successor needs."""
+        with self._errors(attachment_id), self._locks.hold(attachment_id):
+            socket = self.socket(attachment_id)
             self._pretended.discard(attachment_id)
             self._end_outage(attachment_id)
             if attachment_id in self._daemons:
-                self.socket(attachment_id).unlink(missing_ok=True)
+                if not relay.journal_path(socket).exists():
+                    socket.unlink(missing_ok=True)
                 self._daemons[attachment_id].stop(DRAIN_S if attachment_id in self.outdated else 0)
                 del self._daemons[attachment_id]
+                if not relay.has_unflushed_writes(socket):
+                    relay.remove_files(socket)
             self.outdated.discard(attachment_id)
 
     def connected(self) -> list[str]:
@@ -166,16 +181,26 @@ class Connectors:
     def _drop_unless_whole(self, attachment_id: str) -> None:
         try:
             if not self._serves(attachment_id, FOUND_ANSWERS_S):
-                self.disconnect(attachment_id)
+                self._stop(attachment_id)
         except (VolumeError, OSError) as error:
             LOG.warning("%s: the connector of attachment %s: %s", self._machine.host, attachment_id, error)
 
-    def _start(self, attachment_id: str, connection: Connection, digest: str) -> None:
-        export, target, owner = connection.export, connection.target, self._machine.owner
+    def _start(self, attachment_id: str, connection: Connection, digest: str, multiattach: bool) -> None:
+        target, socket, monitor = connection.target, self.socket(attachment_id), self._folder / f"{attachment_id}.qmp"
         self._folder.mkdir(mode=0o700, exist_ok=True)
-        for folder in reversed(self.socket(attachment_id).parents[:2]):
+        for folder in reversed(socket.parents[:2]):
             ownership.passage(folder)
-        daemon = self._daemons[attachment_id] = StorageDaemon(self._folder / f"{attachment_id}.qmp")
+        if isinstance(target, NbdTarget) and connection.key is None and not multiattach:
+            process = self._daemons[attachment_id] = relay.RelayProcess(monitor)
+            self._machine.credentials.certify()
+            with self._connection_errors(attachment_id, connection):
+                process.serve(self._machine, socket, connection.export, target, digest, CONF.volume_reconnect_delay_s)
+        else:
+            daemon = self._daemons[attachment_id] = StorageDaemon(monitor)
+            self._start_qemu(daemon, attachment_id, connection, digest)
+
+    def _start_qemu(self, daemon: StorageDaemon, attachment_id: str, connection: Connection, digest: str) -> None:
+        export, target, owner = connection.export, connection.target, self._machine.owner
         volume = {"node-name": "volume", "read-only": export.read_only, "discard": "unmap"}
         served = {"type": "nbd", "id": digest, "name": "", "writable": not export.read_only}
         with contextlib.ExitStack() as stack:
@@ -189,19 +214,25 @@ class Connectors:
                     stack.enter_context(ownership.opened(self._machine.credentials.folder, os.O_DIRECTORY))
                 )
                 arguments += storage_daemon.tls_object(descriptors[-1], "client")
-            try:
+            with self._connection_errors(attachment_id, connection):
                 daemon.start(owner, arguments, descriptors, self._opening(connection, volume))
                 node = clear.node(daemon, "volume", export.read_only)
                 daemon.execute("block-export-add", served | {"node-name": node})
-            except unlocking.NotItsHeader:
-                raise
-            except VolumeError as error:
-                where = (self._machine.host, attachment_id, target, error.message)
-                LOG.warning("%s: attachment %s: no connection to %s: %s", *where)
-                raise VolumeError(  # a member may read this, who is not to learn the other host's name
-                    "the volume's host is unreachable: try again, or ask an administrator to check that it is "
-                    "running and its volume_ports are open; this host's log has details"
-                ) from error
+
+    @contextlib.contextmanager
+    def _connection_errors(self, attachment_id: str, connection: Connection) -> Iterator[None]:
+        """Log why a connection failed, and raise an error that does not reveal the other host's name to a member."""
+        try:
+            yield
+        except unlocking.NotItsHeader:
+            raise
+        except VolumeError as error:
+            where = (self._machine.host, attachment_id, connection.target, error.message)
+            LOG.warning("%s: attachment %s: no connection to %s: %s", *where)
+            raise VolumeError(
+                "the volume's host is unreachable: try again, or ask an administrator to check that it is "
+                "running and its volume_ports are open; this host's log has details"
+            ) from error
 
     def _opening(self, connection: Connection, volume: dict[str, Any]) -> list[Command]:
         """The commands that open it as that node."""

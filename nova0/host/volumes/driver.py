@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import ClassVar
 
@@ -30,6 +30,11 @@ class Machine:
     state_dir: Path
     owner: Owner
     credentials: Credentials
+    local_servers: list[Callable[[Export], Path | None]] = field(default_factory=list)  # Drivers add themselves.
+
+    def local_socket(self, export: Export) -> Path | None:
+        """Ask this host's pools to serve an export on a UNIX socket when they can, and return that socket's path."""
+        return next(filter(None, (serve(export) for serve in self.local_servers)), None)
 
 
 @dataclass(frozen=True)

@@ -23,6 +23,7 @@ MAX_SILENCE_S = 15
 MAX_PROBES = 120  # This limit applies while no agent runs.
 _PIDFD_GETFD = 438  # The system call has this number on every architecture.
 _ESTABLISHED = 1
+_FAMILIES = (socket.AF_INET, socket.AF_INET6, socket.AF_UNIX)
 _TCP_INFO = struct.Struct("=BxBB52xI")  # tcpi_state, tcpi_retransmits, tcpi_probes and tcpi_last_ack_recv (in ms)
 # An NBD session that needs no answers: fixed newstyle flags, NBD_OPT_EXPORT_NAME "", and NBD_CMD_READ of 512 bytes.
 _NBD_READ = struct.pack(">I8sII", 1, b"IHAVEOPT", 1, 0) + struct.pack(">IHHQQI", 0x25609513, 0, 0, 0, 0, 512)
@@ -30,11 +31,15 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def check(pid: int, pidfd: int) -> bool:
-    """Reset the process's connections to unreachable peers, and return whether it has a working TCP connection.
+    """Reset the process's connections to unreachable peers, and return whether it has a working connection to a server.
 
     Raises OSError if the sockets are not accessible, for example without CAP_SYS_PTRACE."""
     is_connected = False
-    for connection in _tcp_sockets(pid, pidfd):
+    for connection in _stream_sockets(pid, pidfd):
+        if connection.family == socket.AF_UNIX:
+            with contextlib.suppress(OSError):  # Only the client's end of a connection has a named peer.
+                is_connected |= bool(connection.getpeername())
+            continue
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, PROBE_INTERVAL_S)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, MAX_PROBES)
         if connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) != PROBE_INTERVAL_S:
@@ -62,8 +67,8 @@ def request_read(path: Path) -> _socket.socket:
     return client
 
 
-def _tcp_sockets(pid: int, pidfd: int) -> Iterator[_socket.socket]:
-    """Yield a duplicate of each TCP socket of the process, and close it afterwards."""
+def _stream_sockets(pid: int, pidfd: int) -> Iterator[_socket.socket]:
+    """Yield a duplicate of each TCP or UNIX stream socket of the process, and close it afterwards."""
     for entry in list(Path(f"/proc/{pid}/fd").iterdir()):
         try:
             if not os.readlink(entry).startswith("socket:"):
@@ -81,5 +86,5 @@ def _tcp_sockets(pid: int, pidfd: int) -> Iterator[_socket.socket]:
             posix.close(descriptor)
             continue
         with contextlib.closing(duplicate):
-            if duplicate.family in (socket.AF_INET, socket.AF_INET6) and duplicate.type == socket.SOCK_STREAM:
+            if duplicate.family in _FAMILIES and duplicate.type == socket.SOCK_STREAM:
                 yield duplicate

@@ -10,6 +10,7 @@ from nova0.host.volumes import connectors, storage_daemon
 from nova0.host.volumes.backends import backends
 from nova0.host.volumes.file import serving
 from nova0.host.volumes.records import Records
+from nova0.host.volumes.relay import process as relay
 from nova0.host.volumes.storage_daemon import StorageDaemon
 from nova0.objects.errors import DriverError, VolumeError
 
@@ -41,7 +42,7 @@ def stop_daemons(state_dir: Path) -> list[str]:
             ended += daemon.pid is not None
             daemon.stop(serving.GRACEFUL_S)
         for socket in (state_dir / connectors.SOCKETS).glob("*"):
-            socket.unlink()
+            relay.remove_files(socket)
         return [f"{ended} storage daemon{'s' * (ended > 1)}"] if ended else []
 
 

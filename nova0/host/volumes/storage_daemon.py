@@ -96,7 +96,7 @@ def lent(path: Path, owner: Owner) -> Iterator[str]:
     The daemon's monitor accepts no descriptors, so a helper process with the daemon's credentials holds the file.
     """
     with ownership.opened(path, 0) as descriptor:
-        command, pipe = [*_as_daemon_user(owner), "sh", "-c", "echo; read line"], subprocess.PIPE
+        command, pipe = [*as_daemon_user(owner), "sh", "-c", "echo; read line"], subprocess.PIPE
         environment = {"PATH": os.environ.get("PATH", os.defpath)}
         with subprocess.Popen(
             command, stdin=pipe, stdout=pipe, pass_fds=[descriptor], env=environment, cwd="/"
@@ -105,13 +105,16 @@ def lent(path: Path, owner: Owner) -> Iterator[str]:
             yield f"/proc/{helper.pid}/fd/{descriptor}"
 
 
-def _as_daemon_user(owner: Owner) -> list[str]:
+def as_daemon_user(owner: Owner) -> list[str]:
+    """Return the command prefix that runs a program as the owner's user, with the daemons' group."""
     user = [] if os.geteuid() else [f"--reuid={owner.uid}", f"--regid={apart(owner).gid}", "--clear-groups"]
     return ["setpriv", *user, "--no-new-privs", "--"]
 
 
 class StorageDaemon:
     """`monitor`: its socket, in a folder that only we pass. One caller at a time. All raise VolumeError, OSError."""
+
+    program = PROGRAM
 
     def __init__(self, monitor: Path, among: Running | None = None) -> None:
         self._monitor = monitor
@@ -130,15 +133,12 @@ class StorageDaemon:
     def start(self, owner: Owner, arguments: list[str], descriptors: list[int], commands: Sequence[Command]) -> None:
         """It runs and has done these commands, or it does not run."""
         self.stop()
-        if shutil.which(PROGRAM) is None:
-            raise VolumeError(f"{PROGRAM} was not found: {install_hint(PACKAGE)}")
         with contextlib.ExitStack() as stack:
             with listen_at(self._monitor) as listener:
                 connection = stack.enter_context(self._send(commands))
                 monitor = f"socket,id={self._mark},fd={listener.fileno()},server=on,wait=off"
-                command = [PROGRAM, "--chardev", monitor, "--monitor", f"chardev={self._mark}", *arguments]
                 process = subprocess.Popen(
-                    [*_as_daemon_user(owner), *command],
+                    self._command(owner, monitor, arguments),
                     stdin=subprocess.DEVNULL,
                     stdout=subprocess.DEVNULL,
                     stderr=subprocess.PIPE,  # closed once it runs: whoever reaches its port could fill a log
@@ -156,7 +156,7 @@ class StorageDaemon:
                 output = process.stderr.read(4096).decode(errors="replace").strip()
                 if type(error) in (VolumeError, Silent) and output:
                     why = output.splitlines()[-1].rpartition("}: ")[2]  # after the argument that it quotes
-                    raise VolumeError(f"{PROGRAM} failed to start: {why}") from None
+                    raise VolumeError(f"{self.program} failed to start: {why}") from None
                 raise
 
     def execute(self, name: str, arguments: dict[str, Any] | None = None, within_s: float = ANSWER_S) -> Any:
@@ -196,7 +196,7 @@ class StorageDaemon:
         return True
 
     def probe_peers(self) -> bool:
-        """Reset its connections to unreachable peers, and return whether it has a working TCP connection."""
+        """Reset its connections to unreachable peers, and return whether it has a working connection to a server."""
         return True in [peer_sockets.check(pid, process) for pid, process in list(self._processes.items())]
 
     def stop(self, graceful_s: float = 0) -> None:
@@ -212,6 +212,12 @@ class StorageDaemon:
         """It runs on."""
         while self._processes:
             posix.close(self._processes.popitem()[1])
+
+    def _command(self, owner: Owner, chardev: str, arguments: list[str]) -> list[str]:
+        """Return the command line, which must have `chardev` as an argument because that contains the mark."""
+        if shutil.which(PROGRAM) is None:
+            raise VolumeError(f"{PROGRAM} was not found: {install_hint(PACKAGE)}")
+        return [*as_daemon_user(owner), PROGRAM, "--chardev", chardev, "--monitor", f"chardev={self._mark}", *arguments]
 
     def _hold(self, pid: int) -> None:
         with contextlib.suppress(ProcessLookupError):

@@ -88,10 +88,10 @@ class StorageLab(Lab):
         target = self.api.set_exports(self.next(volume), exports)
         return [Connection(export=export, target=target_of(export, target)) for export in exports]
 
-    def connect(self, connection: Connection, attachment_id: str = "") -> Path:
+    def connect(self, connection: Connection, attachment_id: str = "", multiattach: bool = False) -> Path:
         host = connection.export.host
         machine = self.machines.get(host) or self.host(host)
-        return machine.connectors.connect(attachment_id or new_id(), connection)
+        return machine.connectors.connect(attachment_id or new_id(), connection, multiattach)
 
     def attach(self, volume: Volume, host: str = "store") -> Path:
         if host not in self.machines:
@@ -107,11 +107,15 @@ class StorageLab(Lab):
         self.export(volume)
 
     def daemons(self, kind: str = "--blockdev") -> list[int]:
-        """The processes that have a file of this lab open and that word in their command: storage daemons."""
+        """Return this lab's storage daemons and connectors that have this word in their command line.
+
+        A relay counts as having the word by which QEMU's connectors are found, "endpoint=client"."""
         found = []
         for process in Path("/proc").glob("[0-9]*"):
             with contextlib.suppress(OSError):
                 command = (process / "cmdline").read_text()
+                if "from nova0.host.volumes.relay.main import main; main()\0" in command:
+                    command = "qemu-storage-daemon endpoint=client"
                 files = (process / "fd").iterdir() if command.startswith("qemu-storage") and kind in command else ()
                 if any(os.readlink(one).startswith(f"{self.directory}/") for one in files):
                     found.append(int(process.name))

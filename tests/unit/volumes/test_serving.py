@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from nova0.host.volumes import peer_sockets, removal
 from nova0.host.volumes.file import serving
+from nova0.host.volumes.relay import process
 from nova0.objects.errors import VolumeError
 from nova0.objects.volume import Source
 from tests.unit.volumes.storage_lab import an_export, does, new_id, qemu_io
@@ -90,12 +91,14 @@ def listed(lab, host: str, target) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, capture_output=True, text=True, timeout=30)
 
 
+@pytest.mark.parametrize("multiattach", [False, True], ids=["relay", "qemu"])
 @pytest.mark.parametrize("kills", [3, pytest.param(100, marks=pytest.mark.long)])
-def test_every_acknowledged_write_is_found_after_its_daemon_was_killed(lab, write, kills):
+def test_every_acknowledged_write_is_found_after_its_daemon_was_killed(lab, write, kills, multiattach):
     seed = int(os.environ.get("NOVA0_SEED", random.randrange(1 << 32)))
     print(f"NOVA0_SEED={seed}")
     chance, volume = random.Random(seed), lab.create()
-    writer = write(lab.attach(volume, "lab1"))
+    lab.host("lab1")
+    writer = write(lab.connect(*lab.export(volume, an_export("lab1")), multiattach=multiattach))
     for _ in range(kills):
         writer.goes_on(chance.randrange(1, 20), within_s=5)
         gevent.sleep(chance.random() / 200)
@@ -275,7 +278,7 @@ def test_a_close_that_was_cut_short_is_finished_by_the_next_start(lab, monkeypat
 
 def test_no_close_is_acknowledged_while_a_program_we_do_not_know_may_write(lab):
     volume = lab.create()
-    lab.attach(volume)
+    process.journal_path(lab.attach(volume)).unlink()  # The lab's cleanup would not find it after the move.
     lab.kill("store")
     moved = (lab.directory / "store").rename(lab.directory / "moved")  # its daemon is not known there
     lab.host("store", state_dir=moved)

@@ -52,6 +52,7 @@ class FileVolumeDriver(VolumeDriver):
         if argument:
             file_server.register(self.folder)
         self._servings: dict[str, Serving] = {}
+        machine.local_servers.append(self._serve_locally)
 
     @classmethod
     def findings(cls, argument: str, look: Look) -> list[Finding]:
@@ -245,6 +246,10 @@ class FileVolumeDriver(VolumeDriver):
 
     def set_exports(self, volume_id: str, exports: tuple[Export, ...]) -> NbdTarget | None:
         return self._serving(volume_id).set(exports)
+
+    def _serve_locally(self, export: Export) -> Path | None:
+        found = [one for one in self._servings.values() if one.wanted and export in one.wanted.exports]
+        return found[0].serve_locally(export) if found else None
 
     def _disk(self, volume_id: str) -> Path:
         return self.folder / volume_id / "disk.qcow2"

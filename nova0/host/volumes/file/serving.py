@@ -2,6 +2,9 @@
 
 A daemon never changes its exports: for other ones it is ended, and a new one gets the same listening socket. So no
 connection outlives a change, whatever it had opened, and connectors that still have an export are soon back.
+
+QEMU runs one NBD server per process. It listens on a UNIX socket without TLS if the only export belongs to a relay on
+this host, and otherwise on the TCP port.
 """
 
 from __future__ import annotations
@@ -30,6 +33,7 @@ from nova0.host.volumes import storage_daemon
 from nova0.host.volumes.driver import Machine
 from nova0.host.volumes.file.restarts import Restarts
 from nova0.host.volumes.records import write_with_reserve
+from nova0.host.volumes.relay.nbd import CACHED_SUFFIX
 from nova0.host.volumes.storage_daemon import Command, Running, StorageDaemon
 from nova0.objects.errors import VolumeError
 from nova0.objects.fields import HostName, PortNumber, Word, one_machines
@@ -40,6 +44,7 @@ from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
 FOLDER = "volume-exports"  # below state_path
+LOCAL_SOCKETS = "local"  # This directory is in FOLDER, and relays receive it as a descriptor.
 NODE = "volume"
 GRACEFUL_S = 1.0  # for a daemon to end by itself
 WRITERS_BYTE = 101  # of an image's file: each QEMU that may write to it holds a lock there
@@ -78,6 +83,9 @@ class Serving:
         self.restarts = Restarts(f"{machine.host}: volume {volume_id} is not served", self._restart)
         self._watch = storage_daemon.Watch()
         self._listener: socket.socket | None = None
+        self._local_socket = self._file.parent / LOCAL_SOCKETS / volume_id
+        # A relay on this host uses this export. It is not stored, because an older release may replace the relay.
+        self._relayed: Export | None = None
         self._address = machine.address or "127.0.0.1"
         self.wanted = self._read()
         self._settled = self.wanted is None and self.daemon.pid is None  # the daemon is known to be as wanted
@@ -93,6 +101,14 @@ class Serving:
                 raise
             self._become(wanted)
             return NbdTarget(host=self._machine.host, address=self._address, port=wanted.port) if wanted else None
+
+    def serve_locally(self, export: Export) -> Path:
+        """Note that a relay on this host uses the export, and return the socket that it should try first."""
+        with self.lock:
+            ownership.passage(self._local_socket.parent)
+            self._relayed, self._settled = export, False
+            self._settle()
+            return self._local_socket
 
     @contextlib.contextmanager
     def opened(self) -> Iterator[None]:
@@ -173,31 +189,65 @@ class Serving:
         if not (self.wanted and self.daemon.pid and (self._settled or self._serves(self.wanted))):
             self._settled = False
             self.daemon.stop(GRACEFUL_S)
+            self._local_socket.unlink(missing_ok=True)
             self._refuse_other_writer()
-            if self.wanted:
+            if self.wanted and self.wanted.exports == (self._relayed,):
+                self._start_local(self.wanted)
+            elif self.wanted:
                 self._start(self.wanted)
             else:
                 self._unlisten()
         self._settled = True
 
     def _serves(self, wanted: _Wanted) -> bool:
+        """Return whether the running daemon has the wanted exports on the right socket."""
+        is_local = self._local_socket.exists()
         try:
-            self.daemon.execute("qom-list", {"path": "/objects/hosts"})
+            if not is_local:
+                self.daemon.execute("qom-list", {"path": "/objects/hosts"})
             found = self.daemon.export_ids()
         except (VolumeError, OSError):
             return False
-        return found == {arguments["id"] for _, arguments in self._commands(wanted)}
+        if found != {arguments["id"] for _, arguments in self._commands(wanted, is_local)}:
+            return False
+        if is_local:  # An earlier run of the agent may have started it.
+            self._relayed = wanted.exports[0]
+        return is_local or wanted.exports != (self._relayed,)
 
-    def _commands(self, wanted: _Wanted) -> list[Command]:
-        """An export's id stands for all that the daemon was started with. Every write goes through to the disk: a
-        connector hides from its guest that the daemon, or this machine, started again, and a flush after that would
-        pass over writes that were lost."""
-        digest = hashlib.sha256(msgspec.json.encode([self._address, wanted], order="sorted")).hexdigest()[:24]
-        same = {"type": "nbd", "node-name": NODE, "writethrough": True}
-        return [
-            ("block-export-add", {**same, "id": f"e{number}-{digest}", "name": one.name, "writable": not one.read_only})
-            for number, one in enumerate(wanted.exports)
+    def _commands(self, wanted: _Wanted, is_local: bool = False) -> list[Command]:
+        """Return the commands that add the exports, whose IDs include a digest of the daemon's configuration.
+
+        An export flushes every write, because QEMU's connector would hide the loss of cached writes in a restart. A
+        relay replays such writes, so each export has a second name for relays that flushes only on request."""
+        configuration = msgspec.json.encode([self._address, wanted, is_local], order="sorted")
+        digest = hashlib.sha256(configuration).hexdigest()[:24]
+        variants = [
+            {"name": export.name + suffix, "writable": not export.read_only, "writethrough": not suffix}
+            for export in wanted.exports
+            for suffix in ("", CACHED_SUFFIX)
         ]
+        return [
+            ("block-export-add", {"type": "nbd", "node-name": NODE, "id": f"e{number}-{digest}", **variant})
+            for number, variant in enumerate(variants)
+        ]
+
+    def _start_local(self, wanted: _Wanted) -> None:
+        """Start a daemon on the UNIX socket, which gets its name only after the exports exist."""
+        self._unlisten()  # A relay that waits at the TCP port must try again.
+        ownership.passage(self._local_socket.parent)
+        unready = self._local_socket.with_suffix(".new")
+        try:
+            with (
+                storage_daemon.listen_at(unready, self._machine.owner) as listener,
+                ownership.opened(self._disk, 0) as disk,
+            ):
+                server = f"addr.type=fd,addr.str={listener.fileno()}"
+                arguments = ["--blockdev", self._block_node(disk), "--nbd-server", server]
+                commands = self._commands(wanted, is_local=True)
+                self.daemon.start(self._machine.owner, arguments, [disk, listener.fileno()], commands)
+            self._local_socket.hardlink_to(unready)
+        finally:
+            unready.unlink(missing_ok=True)
 
     def _start(self, wanted: _Wanted) -> None:
         try:
