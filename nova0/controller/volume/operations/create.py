@@ -13,11 +13,13 @@ from nova0.controller.image import catalogue
 from nova0.controller.volume import attachments, types, work
 from nova0.controller.volume.encryption import keys, wrapping
 from nova0.controller.volume.operations.base import VolumeOperation, VolumeState
-from nova0.controller.volume.scheduler import pool_selection
+from nova0.controller.volume.scheduler import pool_selection, server_host
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 from nova0.objects.image import ImageRef
 from nova0.objects.volume import Source
 from nova0.rpcapi.volume import VolumeAPI
+
+SERVER_POLL_INTERVAL_S = 0.1
 
 
 class CreateState(VolumeState, kw_only=True):
@@ -31,8 +33,10 @@ class Create(VolumeOperation[CreateState]):
     steps = ("schedule", "act")
     during = ("creating", "downloading")
 
-    def schedule(self) -> Done:
-        """In the transaction, so that no two are promised the same space."""
+    def schedule(self) -> Done | RetryAfter:
+        """Choose the pool in the transaction, so that no two volumes are promised the same space."""
+        if self.context.store.read(lambda: server_host.is_undecided(self.stored())):
+            return RetryAfter(seconds=SERVER_POLL_INTERVAL_S)
         store, is_new = self.context.store, self.wrapped_key() == ""
         luks2 = is_new and store.read(lambda: types.luks_version(types.of(self.stored().type_id))) == 2
         wrapped = wrapping.new(self.context.state_dir, store.read(keys.some_wrapped), luks2) if is_new else ""
@@ -41,7 +45,8 @@ class Create(VolumeOperation[CreateState]):
             row = self.stored()
             if row.key_id and wrapped:
                 keys.fill(row.key_id, wrapped)
-            host, backend = pool_selection.choose(row, self.context.liveness.is_alive, self.state.hints)
+            is_alive, preferred = self.context.liveness.is_alive, server_host.preferred(row)
+            host, backend = pool_selection.choose(row, is_alive, self.state.hints, preferred_host=preferred)
             status = "downloading" if self.state.from_image and row.status == "creating" else row.status
             work.change(row, host=host, backend=backend, zone=row.zone or zones.zone_of(host), status=status)
 

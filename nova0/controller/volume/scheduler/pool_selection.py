@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from typing import Any
 
 from nova0.controller.db.compute_tables import InstanceRow
@@ -32,9 +33,12 @@ def choose(
     is_alive: Callable[[str], bool],
     hints: Mapping[str, Any] | None = None,
     also: Sequence[Condition] = (),
+    preferred_host: str | None = None,
 ) -> tuple[str, str]:
     """(host, backend). A copy stays in the pool of its source, and one that has a pool in that: so this also says
-    whether a volume may have the `size_gb` or `type_id` just written. An empty `zone` is any. Raises NoValidHost."""
+    whether a volume may have the `size_gb` or `type_id` just written. An empty `zone` is any. Raises NoValidHost.
+
+    `preferred_host` is chosen if it has a suitable pool and the policy accepts it."""
     type_, known = types.of(volume.type_id), pools.everything(is_alive)
     if not known:
         raise NoValidHost(
@@ -46,7 +50,11 @@ def choose(
         if not left:
             raise NoValidHost(f"No valid host was found. Of {before} pool(s), {why}.")
     if volume.host is None and _bound_to(volume) is None:
-        host = _by_policy(volume, type_, left, known)
+        host = None
+        if nearby := [view for view in left if view.host == preferred_host]:
+            with suppress(NoValidHost):
+                host = _by_policy(volume, type_, nearby, known)
+        host = host or _by_policy(volume, type_, left, known)
         left = [view for view in left if view.host == host]
     best = max(left, key=lambda view: view.room_gb)
     return best.host, best.pool.backend
