@@ -1,11 +1,12 @@
-"""A volume's path beside plain QEMU, on loopback, and how long an attach and a snapshot take.
+"""Measures the throughput of volumes beside plain QEMU on loopback, and the time of an attach and a snapshot.
 
-    scripts/bench volumes              five alternating rounds (about a minute)
-    scripts/bench volumes --runs 9
+    scripts/bench volumes              seven alternating rounds (about two minutes)
+    scripts/bench volumes --runs 15
 
-The client of `file` is qemu-io: `qemu-img bench` has no TLS. Local is the same image opened as a file. Plain is a
-storage daemon with TLS and no cache that flushes only when asked. Direct is our storage daemon, which flushes every
-write; ours has the connector before that. The machine should have nothing else to do.
+The client is qemu-io, which has a guest's block layer without the virtual device. It uses the connector's socket, as a
+guest does. The baseline of a local volume is an equal qcow2 file that the client opens itself. The baseline of a remote
+volume is a storage daemon with TLS that the client connects to. All bypass the page cache, and each load of writes ends
+with one flush. The results go to docs/reference/performance.md. The machine should have nothing else to do.
 """
 
 from gevent import monkey
@@ -13,33 +14,36 @@ from gevent import monkey
 monkey.patch_all()
 
 import argparse  # noqa: E402
+import contextlib  # noqa: E402
 import json  # noqa: E402
-import shutil  # noqa: E402
 import statistics  # noqa: E402
 import subprocess  # noqa: E402
 import sys  # noqa: E402
 import tempfile  # noqa: E402
 import time  # noqa: E402
-from collections.abc import Callable  # noqa: E402
+from collections.abc import Callable, Iterator  # noqa: E402
 from functools import partial  # noqa: E402
 from pathlib import Path  # noqa: E402
 from socket import IPPROTO_TCP, TCP_NODELAY, create_server  # noqa: E402
 
 sys.path.insert(0, str(Path(__file__).parents[2]))
 
+import specification  # noqa: E402
+
 from tests import ceph  # noqa: E402
 from tests.unit.volumes.ceph_lab import CephLab, Guest  # noqa: E402
-from tests.unit.volumes.storage_lab import StorageLab, an_export, does, new_id  # noqa: E402
+from tests.unit.volumes.storage_lab import StorageLab, an_export, new_id  # noqa: E402
 from tests.waiting import wait_until  # noqa: E402
 
-LOADS = {  # bytes, at once, requests, writes
-    "read 4 KiB, 1 at once": (4096, 1, 2000, False),
-    "read 4 KiB, 16 at once": (4096, 16, 4000, False),
-    "read 1 MiB, 4 at once": (1 << 20, 4, 256, False),
-    "write 4 KiB, 1 at once": (4096, 1, 500, True),
-    "write 4 KiB, 16 at once": (4096, 16, 3000, True),
-    "write 1 MiB, 4 at once": (1 << 20, 4, 256, True),
+LOADS = {  # The values are the request size, the queue depth, the number of requests and whether they write.
+    "4 KiB reads, depth 1": (4096, 1, 1000, False),
+    "4 KiB reads, depth 16": (4096, 16, 3200, False),
+    "1 MiB reads, depth 4": (1 << 20, 4, 96, False),
+    "4 KiB writes, depth 1": (4096, 1, 1000, True),
+    "4 KiB writes, depth 16": (4096, 16, 3200, True),
+    "1 MiB writes, depth 4": (1 << 20, 4, 96, True),
 }
+FILL = (1 << 20, 4, 96, True)
 
 
 def seconds(action: Callable[[], object]) -> float:
@@ -49,16 +53,15 @@ def seconds(action: Callable[[], object]) -> float:
 
 
 def rate(way: list[str], size: int, depth: int, count: int, writes: bool) -> float:
-    """Requests a second, without the time that qemu-io takes to start."""
-    verb = "aio_write -P 7" if writes else "aio_read"
-    lines = (f"{verb} -q {one * size} {size}\n" + "aio_flush\n" * ((one + 1) % depth == 0) for one in range(count))
-
-    def run(commands: str) -> None:
-        command = ["qemu-io", "-t", "writeback", *way]
-        done = subprocess.run(command, input=commands, capture_output=True, text=True, check=True, timeout=60)
-        assert "failed" not in done.stdout, done.stdout[-200:]
-
-    return count / (seconds(partial(run, "".join(lines))) - seconds(partial(run, "")))
+    """Return the requests per second. Two `length` commands mark the time after qemu-io's start and before its exit."""
+    verb, commands = "aio_write -P 7" if writes else "aio_read", ["length"]
+    for number in range(count):
+        commands += [f"{verb} -q {number * size} {size}", *["aio_flush"] * ((number + 1) % depth == 0)]
+    words = [f"-c{command}" for command in (*commands, *["flush"] * writes, "length")]
+    with subprocess.Popen(["stdbuf", "-oL", "qemu-io", "-t", "none", *words, *way], stdout=subprocess.PIPE) as client:
+        lines = [(line, time.monotonic()) for line in client.stdout or ()]
+    assert client.returncode == 0 and len(lines) == 2, lines[:3]
+    return count / (lines[1][1] - lines[0][1])
 
 
 def times(lab: StorageLab, runs: int) -> None:
@@ -82,41 +85,75 @@ def times(lab: StorageLab, runs: int) -> None:
         print(f"{what:36} {statistics.median(some):6.3f} s, at most {max(some):.3f}")
 
 
-def rates(lab: StorageLab, runs: int) -> None:
-    volume = lab.create()
-    (connection,) = lab.export(volume, an_export("lab1"))
-    socket = lab.connect(connection)
-    does(socket, *(f"write -P 7 {number * 16}M 16M" for number in range(16)))
+def attached(lab: StorageLab, host: str, multiattach: bool = False) -> list[str]:
+    """Return the arguments of qemu-io for a new volume of the host `store` that is attached on `host`."""
+    socket = lab.connect(*lab.export(lab.create(), an_export(host)), multiattach=multiattach)
+    return ["-f", "raw", f"nbd+unix://?socket={socket}"]
+
+
+def new_image(lab: StorageLab, name: str) -> str:
+    path = str(lab.directory / "store" / name)
+    subprocess.run(["qemu-img", "create", "-q", "-f", "qcow2", path, "1G"], check=True)
+    return path
+
+
+@contextlib.contextmanager
+def plain_nbd(lab: StorageLab, export_options: str = "") -> Iterator[list[str]]:
+    """Run a storage daemon with the hosts' certificates, and yield the arguments of qemu-io for its export."""
     client, server = (lab.machines[host].volumes.machine.credentials for host in ("lab1", "store"))
-
-    def direct(port: int, export: str) -> list[str]:
-        where = {"type": "inet", "host": "127.0.0.1", "port": str(port)}
-        node = {"driver": "nbd", "server": where, "export": export, "tls-creds": "tls"}
-        node["tls-hostname"] = server.name_of("store")
-        return ["--object", f"tls-creds-x509,id=tls,endpoint=client,dir={client.folder}", f"json:{json.dumps(node)}"]
-
-    disk = lab.directory / "store/volumes/pool" / volume.id / "disk.qcow2"
-    copy = shutil.copy(disk, lab.directory / "store/plain.qcow2")
-    local = shutil.copy(disk, lab.directory / "store/local.qcow2")
-    tls = ["--object", f"tls-creds-x509,id=tls,endpoint=server,dir={server.folder}"]
-    with create_server(("127.0.0.1", 0)) as listener:  # as ours: without TCP_NODELAY each read takes 40 ms
-        listener.setsockopt(IPPROTO_TCP, TCP_NODELAY, 1)
-        port, server_at = listener.getsockname()[1], f"addr.type=fd,addr.str={listener.fileno()},tls-creds=tls"
-        node = f"driver=qcow2,node-name=v,file.driver=file,file.filename={copy},cache.direct=on"
-        words = [*tls, "--blockdev", node, "--nbd-server", server_at, "--export", "nbd,id=e,node-name=v,writable=on"]
-        plain = subprocess.Popen(["qemu-storage-daemon", *words], pass_fds=[listener.fileno()])
+    client.certify()
+    server.certify()
+    with create_server(("127.0.0.1", 0)) as listener:
+        listener.setsockopt(IPPROTO_TCP, TCP_NODELAY, 1)  # Without this, each read takes 40 ms.
+        port = listener.getsockname()[1]
+        node = f"driver=qcow2,node-name=v,file.driver=file,file.filename={new_image(lab, str(port))},cache.direct=on"
+        words = [
+            *("--object", f"tls-creds-x509,id=tls,endpoint=server,dir={server.folder}"),
+            *("--blockdev", node),
+            *("--nbd-server", f"addr.type=fd,addr.str={listener.fileno()},tls-creds=tls"),
+            *("--export", f"nbd,id=e,node-name=v,writable=on{export_options}"),
+        ]
+        daemon = subprocess.Popen(["qemu-storage-daemon", *words], pass_fds=[listener.fileno()])
     try:
-        ways = [direct(port, "v"), direct(connection.target.port, connection.export.name)]
-        wait_until(lambda: not subprocess.run(["qemu-io", "-c", "length", *ways[0]], capture_output=True).returncode)
-        ways += [["-f", "raw", f"nbd+unix://?socket={socket}"], ["-n", "-f", "qcow2", str(local)]]
-        print(f"{'requests a second':36} {'plain':>7} {'direct':>7} {'ours':>7} {'local':>7}  of plain  of direct")
-        for what, load in LOADS.items():
-            rounds = [[rate(way, *load) for way in ways] for _ in range(runs)]
-            theirs, straight, ours, _ = medians = [statistics.median(some) for some in zip(*rounds, strict=True)]
-            print(f"{what:36}", *(f"{one:7.0f}" for one in medians), f"{ours / theirs:9.2f} {ours / straight:10.2f}")
+        nbd = {"driver": "nbd", "server": {"type": "inet", "host": "127.0.0.1", "port": str(port)}, "export": "v"}
+        nbd |= {"tls-creds": "tls", "tls-hostname": server.name_of("store")}
+        way = ["--object", f"tls-creds-x509,id=tls,endpoint=client,dir={client.folder}", f"json:{json.dumps(nbd)}"]
+        wait_until(lambda: not subprocess.run(["qemu-io", "-c", "length", *way], capture_output=True).returncode)
+        yield way
     finally:
-        plain.kill()
-        plain.wait()
+        daemon.kill()
+        daemon.wait()
+
+
+def compare(load: tuple[int, int, int, bool], ways: list[list[str]], runs: int) -> tuple[list[float], list[float]]:
+    """Return each way's median rate, and the median of its ratios to the first way in the same round."""
+    rounds = []
+    for number in range(runs):
+        order = -1 if number % 2 else 1
+        rounds.append([rate(way, *load) for way in ways[::order]][::order])
+    ratios = [[one / found[0] for one in found] for found in rounds]
+    rates, relative = ([statistics.median(some) for some in zip(*table, strict=True)] for table in (rounds, ratios))
+    return rates, relative
+
+
+def throughput(lab: StorageLab, runs: int) -> str:
+    """Print and return the table of local and remote volumes."""
+    local = [["-f", "qcow2", new_image(lab, "local")], attached(lab, "store"), attached(lab, "store", True)]
+    remote = [attached(lab, "lab1"), attached(lab, "lab1", True)]
+    lines = [
+        "| Volume and baseline | Load | Baseline, requests/s | nova0, requests/s | Ratio | Ratio with multiattach |",
+        "|---|---|---|---|---|---|",
+    ]
+    print(*lines, sep="\n")
+    with plain_nbd(lab) as plain:
+        for place, ways in {"local, against the file": local, "remote, against NBD with TLS": [plain, *remote]}.items():
+            for way in ways:
+                rate(way, *FILL)
+            for what, load in LOADS.items():
+                (theirs, ours, _), (_, ratio, shared) = compare(load, ways, runs)
+                lines.append(f"| {place} | {what} | {theirs:,.0f} | {ours:,.0f} | {ratio:.2f} | {shared:.2f} |")
+                print(lines[-1], flush=True)
+    return "\n".join(lines)
 
 
 def ceph_rows(runs: int) -> None:
@@ -163,25 +200,35 @@ def bench(way: list[str], size: int, depth: int, count: int, writes: bool) -> fl
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--runs", type=int, default=5)
-    parser.add_argument("--rbd", action="store_true", help="only the rows of Ceph")
+    parser.add_argument("--runs", type=int, default=7)
+    only = parser.add_mutually_exclusive_group()
+    only.add_argument("--rbd", action="store_true", help="only the rows of Ceph")
+    only.add_argument("--throughput", action="store_true", help="only the throughput of file volumes")
+    parser.add_argument("--no-write", action="store_true", help="leave docs/reference/performance.md alone")
     args = parser.parse_args()
     if not args.rbd:
-        file_rows(args.runs)
+        table = file_rows(args.runs, with_times=not args.throughput)
+        if not args.no_write:
+            qemu = subprocess.run(["qemu-io", "--version"], capture_output=True, text=True, check=True).stdout.split()
+            heading = f"{specification.measured(f'QEMU {qemu[2]}')}, as medians of {args.runs} alternating rounds."
+            specification.write_block("bench volumes", f"{heading}\n\n{table}")
+    if args.throughput:
+        return
     if ceph.is_installed():
         ceph_rows(args.runs)
     else:
         print("rbd: Ceph is not installed")
 
 
-def file_rows(runs: int) -> None:
+def file_rows(runs: int, with_times: bool) -> str:
     with tempfile.TemporaryDirectory(prefix="nova0-") as folder:
         lab = StorageLab(Path(folder), "pool:file")
         try:
             lab.host()
             lab.host("lab1")
-            times(lab, runs)
-            rates(lab, runs)
+            if with_times:
+                times(lab, runs)
+            return throughput(lab, runs)
         finally:
             lab.close()
 
