@@ -24,6 +24,8 @@ ALLOWED = {
     ("nova0/controller/s3/files.py", "_remove_unused"): "an empty lock file",
     ("nova0/cli/backups/disk_files.py", "write"): "a scratch directory for qemu-img, whose output is then moved",
     ("nova0/host/volumes/fake.py", "FakeVolumeDriver.copy_out"): "a file aside, which its caller moves into place",
+    ("nova0/host/volumes/relay/process.py", "_opened"): "a journal in shared memory, which no disk stores",
+    ("nova0/host/volumes/relay/journal.py", "Journal._write"): "the same; a short write is an error",
     ("nova0/cli/operations/importing.py", "copied"): "a copy that goes when it is uploaded",
     ("nova0/host/virt/libvirt/domain/disk_files.py", "_copy_whole"): "a folder aside, for what qemu-img writes",
     ("nova0/host/virt/supervised/monitor.py", "main"): "a lock, and an exit status whose loss counts as a crash",
