@@ -81,16 +81,18 @@ def _seeded(folder: Path, url: str) -> dict[str, Any]:
     atomic_file.write(path, json.dumps({"clouds": entries}, indent=2) + "\n", 0o600, sync=False)  # JSON is YAML
     demo, admin = Cloud(entries["nova0"]), Cloud(entries["nova0-admin"])
     gevent.joinall([gevent.spawn(one.sign_in) for one in (demo, admin)], raise_error=True)
+    image = gevent.spawn(seed.image, admin, folder, fake=True, say=print)  # Another process inspects the image.
     seed.network(demo)
-    seed.external_network(admin, demo)
     seed.rules(demo)
-    seed.image(admin, folder, fake=True, say=print)
+    aws_environment = aws.environment(demo)
+    image.get()
+    seed.external_network(admin, demo)
     return {
         "url": url,
         "pid": os.getpid(),
         "folder": str(folder),
         "environment": {"OS_CLIENT_CONFIG_FILE": str(path), "OS_CLOUD": "nova0"},
-        "aws_environment": aws.environment(demo),
+        "aws_environment": aws_environment,
         "clouds": entries,
         "token": admin.token,
     }
