@@ -40,6 +40,7 @@ from tests import stores
 from tests.unit.conductor.conftest import ScriptedHost
 
 ROUNDS, IN_FLIGHT, LOAD_S, CROWD_ROUNDS = 3, 16, 2, 40
+SERIAL, _serials = "<serial>", itertools.count()
 READS = {  # -> its path, and the least share of the fixed answer's rate
     "list 20 servers": ("/v2.1/servers?limit=20", 0.27),
     "list 100 servers in detail": ("/v2.1/servers/detail?limit=100", 0.033),
@@ -48,7 +49,7 @@ READS = {  # -> its path, and the least share of the fixed answer's rate
 
 
 def rate(made: Cloud, method: str, path: str, body: object = None, seconds: float = LOAD_S) -> float:
-    """Answers a second. Raises SystemExit for one that is an error."""
+    """Return the responses per second, or exit at an error. SERIAL in the path becomes a number that never repeats."""
     text = json.dumps(body) if body else ""
     headers = {"Host": "x", "Content-Type": "application/json", "Content-Length": len(text)}
     headers |= {name: value for name, value in made.session.headers.items() if name.startswith("X-")}
@@ -58,7 +59,7 @@ def rate(made: Cloud, method: str, path: str, body: object = None, seconds: floa
         count = 0
         with socket.create_connection(("127.0.0.1", int(made.url.rpartition(":")[2]))) as connection:
             while time.monotonic() < began + seconds:
-                connection.sendall(f"{asked}\r\n{text}".encode())
+                connection.sendall(f"{asked.replace(SERIAL, str(next(_serials)))}\r\n{text}".encode())
                 head, _, first = connection.recv(1 << 18).partition(b"\r\n\r\n")
                 if not head.startswith(b"HTTP/1.1 2"):
                     raise SystemExit(f"{method} {path}: {head[:40]!r}")

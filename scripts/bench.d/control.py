@@ -6,11 +6,12 @@ commit is the default one and all parts ran.
 
 from __future__ import annotations
 
-from api import READS, rate  # This import applies gevent's patches, so it comes first.
+from api import READS, SERIAL, rate  # This import applies gevent's patches, so it comes first.
 
 # isort: split
 import argparse
 import http.client
+import itertools
 import os
 import subprocess
 import sys
@@ -18,6 +19,7 @@ import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Iterator
+from contextlib import ExitStack
 from pathlib import Path
 from statistics import median
 
@@ -27,7 +29,7 @@ from specification import measured, write_block
 from tests.ports import free_port
 from tests.upgrade.releases import V0_1_0, Environment, Release
 
-SINGLE_BOOTS, CONCURRENT_BOOTS, LOAD_S = 50, 200, 1.0
+SINGLE_BOOTS, CONCURRENT_BOOTS, LOAD_S = 14, 60, 0.4  # These apply to each round.
 GOALS = {
     "boots per second": "≥ 2",
     "POST to ACTIVE, ms": "≤ 0.5",
@@ -77,20 +79,28 @@ def responds(port: int) -> bool:
 
 
 def requests(commands: list[Command], rounds: int) -> Samples:
-    os.environ["NOVA0_FAKE__VCPUS"] = str(SINGLE_BOOTS + CONCURRENT_BOOTS)
-    for _ in range(rounds):
-        for version, command in enumerate(commands):
-            with cloud("--fake", command=command, port=free_port()) as one:
-                yield from ((row, version, value) for row, value in measure_requests(one))
+    """Alternate between two running clouds after each short measurement, because a machine's speed drifts."""
+    os.environ["NOVA0_FAKE__VCPUS"] = str(rounds * (SINGLE_BOOTS + CONCURRENT_BOOTS))
+    with ExitStack() as stack:
+        clouds = [stack.enter_context(cloud("--fake", command=command, port=free_port())) for command in commands]
+        for one in clouds:
+            one.use_large_network()
+        shown = [one.boot("shown") for one in clouds]
 
+        def turns(count: int) -> Iterator[tuple[int, Cloud]]:
+            for _, (version, one) in itertools.product(range(count), enumerate(clouds)):
+                yield version, one
 
-def measure_requests(one: Cloud) -> Iterator[tuple[str, float]]:
-    one.use_large_network()
-    server = one.boot("shown")
-    yield "POST to ACTIVE, ms", 1000 * median(one.active_after("single") for _ in range(SINGLE_BOOTS))
-    yield "boots per second", one.crowd(CONCURRENT_BOOTS)
-    for name, (path, _) in READS.items():
-        yield f"{name}, requests/s", rate(one, "GET", path.format(server), seconds=LOAD_S)
+        for version, one in turns(rounds * SINGLE_BOOTS):
+            yield "POST to ACTIVE, ms", version, 1000 * one.active_after("single")
+        for version, one in turns(rounds):
+            yield "boots per second", version, one.crowd(CONCURRENT_BOOTS)
+        paths = {name: path for name, (path, _) in READS.items()}
+        # The API ignores an unknown parameter, but does not answer such a request from its cache.
+        paths |= {f"{name}, uncached": f"{path}{'&' if '?' in path else '?'}n={SERIAL}" for name, path in paths.items()}
+        for name, path in paths.items():
+            for version, one in turns(rounds):
+                yield f"{name}, requests/s", version, rate(one, "GET", path.format(shown[version]), seconds=LOAD_S)
 
 
 def resolve(commit: str) -> Release:
@@ -108,7 +118,7 @@ def main() -> None:
     parts = {part.__name__: part for part in (starts, requests)}
     parser = argparse.ArgumentParser(prog="scripts/bench control", description=__doc__)
     parser.add_argument("--against", metavar="COMMIT", default=V0_1_0.name, help="default: %(default)s")
-    parser.add_argument("--rounds", type=int, default=3, help="default: %(default)s")
+    parser.add_argument("--rounds", type=int, choices=range(2, 13), default=7, metavar="N", help="default: %(default)s")
     parser.add_argument("--only", choices=parts)
     args = parser.parse_args()
     baseline = resolve(args.against)
