@@ -56,7 +56,7 @@ _WRITING = {
     "journal_mode": "wal",
     "synchronous": "full",
     "foreign_keys": 1,
-    "cache_size": -2000,  # KiB. Only this connection keeps its cache across commits, so it would always be full.
+    "cache_size": -4000,  # KiB. This cache outlives commits, so it fills up. It holds the rows of about 1,000 servers.
 }
 _READING = {"query_only": 1, "cache_size": -16000}  # A sort that needs more than the cache uses temporary files.
 
