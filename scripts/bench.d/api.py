@@ -73,6 +73,11 @@ def rate(made: Cloud, method: str, path: str, body: object = None, seconds: floa
     return sum(one.get() for one in [gevent.spawn(client) for _ in range(IN_FLIGHT)]) / (time.monotonic() - began)
 
 
+def uncached(path: str) -> str:
+    """Add a parameter that the API ignores, so that it cannot answer from its response cache."""
+    return f"{path}{'&' if '?' in path else '?'}n={SERIAL}"
+
+
 def reads(folder: Path) -> Figures:
     rates = {}
     for _, workers in itertools.product(range(ROUNDS), (1, 2)):
@@ -83,7 +88,7 @@ def reads(folder: Path) -> Figures:
             made.active_after("last")
             fixed = rate(made, "GET", "/v2.1/")
             for name, (path, share) in READS.items():
-                found = rate(made, "GET", path.format(one))
+                found = rate(made, "GET", uncached(path.format(one)))
                 if workers == 2:
                     yield f"{name}: throughput of two workers, relative to one", "≥ 1.4", found / rates[name]
                     continue

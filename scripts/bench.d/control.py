@@ -6,7 +6,7 @@ commit is the default one and all parts ran.
 
 from __future__ import annotations
 
-from api import READS, SERIAL, rate  # This import applies gevent's patches, so it comes first.
+from api import READS, rate, uncached  # This import applies gevent's patches, so it comes first.
 
 # isort: split
 import argparse
@@ -96,8 +96,7 @@ def requests(commands: list[Command], rounds: int) -> Samples:
         for version, one in turns(rounds):
             yield "boots per second", version, one.crowd(CONCURRENT_BOOTS)
         paths = {name: path for name, (path, _) in READS.items()}
-        # The API ignores an unknown parameter, but does not answer such a request from its cache.
-        paths |= {f"{name}, uncached": f"{path}{'&' if '?' in path else '?'}n={SERIAL}" for name, path in paths.items()}
+        paths |= {f"{name}, uncached": uncached(path) for name, path in paths.items()}
         for name, path in paths.items():
             for version, one in turns(rounds):
                 yield f"{name}, requests/s", version, rate(one, "GET", path.format(shown[version]), seconds=LOAD_S)
