@@ -56,9 +56,7 @@ _WRITING = {
     "journal_mode": "wal",
     "synchronous": "full",
     "foreign_keys": 1,
-    "cache_size": -4000,  # KiB. This cache outlives commits, so it fills up. It holds the rows of about 1,000 servers.
 }
-_READING = {"query_only": 1, "cache_size": -16000}  # A sort that needs more than the cache uses temporary files.
 
 
 class SqliteConnection(Connection, peewee.SqliteDatabase):
@@ -72,7 +70,7 @@ class SqliteConnection(Connection, peewee.SqliteDatabase):
         if write and not path.exists():
             path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
             os.close(os.open(path, os.O_CREAT | os.O_WRONLY, 0o600))
-        pragmas = {**(_WRITING if write else _READING), "busy_timeout": BUSY_MS}
+        pragmas = {**(_WRITING if write else {"query_only": 1}), "busy_timeout": BUSY_MS, "cache_size": -16000}  # KiB
         address = f"{path.absolute().as_uri()}?mode={'rw' if write else 'ro'}"
         super().__init__(address, uri=True, pragmas=pragmas, thread_safe=False, cached_statements=CACHED_STATEMENTS)
 
