@@ -88,11 +88,11 @@ def reads(folder: Path) -> Figures:
             made.active_after("last")
             fixed = rate(made, "GET", "/v2.1/")
             for name, (path, share) in READS.items():
-                found = rate(made, "GET", uncached(path.format(one)))
+                found = rate(made, "GET", uncached(path.format(one)))  # The client limits the rate of cached responses.
                 if workers == 2:
-                    yield f"{name}: throughput of two workers, relative to one", "≥ 1.4", found / rates[name]
+                    yield f"{name}, uncached: throughput of two workers, relative to one", "≥ 1.4", found / rates[name]
                     continue
-                rates[name] = found
+                rates[name], found = found, rate(made, "GET", path.format(one))
                 yield f"{name}, requests/s", "", found
                 yield f"{name}, relative to the version document", f"≥ {share}", found / fixed
             if workers == 1:
