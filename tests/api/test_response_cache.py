@@ -2,7 +2,7 @@
 
 import pytest
 
-from nova0.controller.api.compute import servers
+from nova0.controller.api.compute import response_cache, servers
 from tests import stores
 
 pytestmark = pytest.mark.once
@@ -13,7 +13,10 @@ def server(compute):
     return compute.boot("cached")
 
 
-def test_an_unchanged_list_is_not_read_again(cloud, server, monkeypatch):
+def test_an_unchanged_list_is_not_read_again_even_after_the_cache_was_full(cloud, server, monkeypatch):
+    monkeypatch.setattr(response_cache, "MAX_RESPONSES", 2)
+    for limit in range(1, 5):
+        assert cloud.demo.get(f"/v2.1/servers?limit={limit}").ok
     reads, page = [], servers._page
     monkeypatch.setattr(servers, "_page", lambda *args, **more: reads.append(1) or page(*args, **more))
     bodies = [cloud.demo.get("/v2.1/servers/detail").json() for _ in range(20)]

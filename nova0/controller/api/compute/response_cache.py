@@ -26,6 +26,13 @@ class _Responses:
     bodies: dict[Hashable, bytes] = field(default_factory=dict)
     size: int = 0
 
+    def add(self, key: Hashable, body: bytes) -> None:
+        """Keep a response. A full cache is emptied first."""
+        if self.size + len(body) > MAX_BYTES or len(self.bodies) >= MAX_RESPONSES:
+            self.bodies, self.size = {}, 0
+        self.bodies[key] = body
+        self.size += len(body)
+
 
 _of_store: WeakKeyDictionary[Store, _Responses] = WeakKeyDictionary()
 
@@ -42,9 +49,8 @@ def respond(request: Request, build: Callable[[], tuple[dict[str, Any], bool]]) 
     if (body := kept.bodies.get(key)) is None:
         document, is_reusable = build()
         body = cooperative.encoded(document)
-        if is_reusable and kept.size + len(body) <= MAX_BYTES and len(kept.bodies) < MAX_RESPONSES:
-            kept.bodies[key] = body
-            kept.size += len(body)
+        if is_reusable and len(body) <= MAX_BYTES:
+            kept.add(key, body)
     return _answer(body)
 
 
