@@ -17,7 +17,8 @@ from nova0.agents.recovery import RecoveryAgent
 from nova0.agents.redundancy import RedundancyAgent
 from nova0.config import CONF
 from nova0.controller import assembly
-from nova0.controller.api.application import WsgiApp, make_app
+from nova0.controller.api import application
+from nova0.controller.api.application import WsgiApp
 from nova0.controller.api.http import server
 from nova0.controller.assembly import Controller
 from nova0.controller.compute.flavors import seed_flavors
@@ -107,7 +108,13 @@ class ControllerProcess:
 
     @cached_property
     def app(self) -> WsgiApp:
-        return make_app(self.controller.services)
+        """The APIs, with all of their modules imported before the conductor starts.
+
+        The database thread imports some of the same modules when it resumes an operation. If a request imported them at
+        that moment, it could wait forever for the import lock.
+        """
+        application.load()
+        return application.make_app(self.controller.services)
 
     def start(self, before_listening: Callable[[], None] = lambda: None) -> None:
         """The API first (a port in use is reported at once), then the mesh, then the work left undone."""

@@ -12,6 +12,7 @@ from nova0 import config, log, rpcapi
 from nova0.controller.api.application import make_app
 from nova0.controller.api.fault_injection import Gate
 from nova0.controller.api.http import server
+from nova0.controller.conductor import kinds
 from nova0.controller.identity.attempts import Attempts
 from nova0.controller.testing.faults import Faults
 from nova0.controller.testing.saved_state import SavedState
@@ -57,6 +58,7 @@ class EphemeralProcess:
             self._machines = self._hosts.get()
             while len(self._controller.liveness.alive()) < len(self._machines):
                 gevent.sleep(0.005)
+        kinds.known()  # Otherwise the database thread could import these modules at the same time as a request.
         self._saved = SavedState(self._controller.store, self._controller.services.state_dir)
 
     def reset(self) -> None:
