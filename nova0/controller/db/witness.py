@@ -194,7 +194,10 @@ def _check_journal(path: Path) -> None:
 
 
 def _begun(journal: Path, page: int) -> tuple[int, bytes] | None:
-    """The commit mark of the first transaction in a journal, and that page of it; `page` is where the facts are."""
+    """Return the commit mark of a journal's first transaction, and that version of the facts' `page`.
+
+    A new store has the mark 0 before it gets its ID, so that version is returned only if there is no later one."""
+    before_id = None
     with journal.open("rb") as file:
         head = file.read(32)
         size, salts = int.from_bytes(head[8:12]), head[16:24]
@@ -203,8 +206,10 @@ def _begun(journal: Path, page: int) -> tuple[int, bytes] | None:
         while len(frame := file.read(24 + size)) == 24 + size and frame[8:16] == salts:
             found = _MARK.search(frame) if int.from_bytes(frame[:4]) == page else None
             if found:
-                return int(frame[found.end() : found.end() + (found[1][0] - 13) // 2]), frame
-    return None
+                if mark := int(frame[found.end() : found.end() + (found[1][0] - 13) // 2]):
+                    return mark, frame
+                before_id = 0, frame
+    return before_id
 
 
 def _look_through(store: sqlite3.Connection, path: Path, most_bytes: int | None) -> Found | None:

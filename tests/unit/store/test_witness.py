@@ -204,6 +204,17 @@ def crashed(tmp_path):
     return tmp_path
 
 
+def test_a_new_store_opens_after_a_kill_that_follows_its_first_checkpoint(tmp_path):
+    first_run = MAKE.partition("opened = ")[0] + (
+        "store.write(lambda: facts.opened(cluster))\n"
+        "store.maintain(lambda: store._connections[0].rows('PRAGMA wal_checkpoint(PASSIVE)'))\n"
+        "os._exit(9)\n"
+    )
+    made = subprocess.run([sys.executable, "-c", first_run, tmp_path, CLUSTER], capture_output=True, text=True)
+    assert made.returncode == 9 and (tmp_path / "store.sqlite-wal").stat().st_size, made.stderr
+    assert witness.check(tmp_path, CLUSTER) == ""
+
+
 def test_a_copy_put_back_beside_the_journal_of_the_store_that_was_there_is_refused(crashed):
     """threat: SQLite mixes both into a store of yesterday that says it is today's, and hosts believe it."""
     shutil.copy(crashed / "yesterday", crashed / "store.sqlite")
