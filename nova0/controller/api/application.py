@@ -65,7 +65,7 @@ declare(
 
 
 def load() -> None:
-    """Import the modules of all APIs now. Otherwise, the first request to each API imports them."""
+    """Import the modules of all APIs now. Otherwise each API's first request does so, as in an ephemeral cloud."""
     for package in chain(*APIS.values()):
         list(routes_of(package))
 

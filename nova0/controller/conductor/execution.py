@@ -110,12 +110,20 @@ class Execution:
                 log.error("%s of %s failed\n%s", name, row.subject, traceback.format_exc())
             return self._turn_back(error)
         crash_point(f"{name}.done")
-        if isinstance(outcome, Done) and outcome.with_next and not operation.undo and not operation.final:
+        if isinstance(outcome, Done) and self._shares_next_commit(outcome):
             self._unrecorded = outcome
             return True
         return self._record_alone(outcome)
 
+    def _shares_next_commit(self, outcome: Done) -> bool:
+        """Return whether a step asks to be recorded with the next one, and whether its operation allows that."""
+        operation = self.operation
+        if not outcome.with_next or outcome.no_return or operation.undo or operation.final:
+            return False
+        return bool(outcome.next or operation.following(operation.step))
+
     def _record_alone(self, outcome: Done | RetryAfter | Wait) -> bool:
+        """Record the current step in its own transaction, and return whether the next step can run at once."""
         name = f"{self.row.kind}.{self.operation.step}"
         try:
             going_on = self._record(outcome)
@@ -167,8 +175,9 @@ class Execution:
         crash_point(f"{row.kind}.{first_step}.committed")
         crash_point(f"{row.kind}.{second_step}.committed")
         self._acknowledge()
-        for then in filter(None, (first.then, second.then)):
-            then()
+        for outcome in (first, second):
+            if isinstance(outcome, Done) and outcome.then is not None:
+                outcome.then()
         return going_on
 
     def _record(self, outcome: Done | RetryAfter | Wait) -> bool:

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import gevent
 import pytest
 
+from nova0.controller.compute.operations.boot import Boot
+from nova0.controller.conductor.base import RetryAfter
 from nova0.controller.conductor.execution import Execution
 from nova0.controller.db.compute_tables import ActionEventRow, ActionRow, ClaimRow, FaultRow, HostRow
 from nova0.controller.errors import Conflict
@@ -63,6 +67,16 @@ def test_steps_without_a_host_call_between_them_share_a_commit(cloud, monkeypatc
     wait_until(lambda: None in recorded)
     assert recorded == ["prepare", "start", None]
     assert steps(cloud) == [(step, "Success") for step in ("schedule", "address", "prepare", "start", "finish")]
+
+
+def test_a_shared_commit_allows_a_step_that_retries_and_a_last_step(cloud, monkeypatch, caplog):
+    finish, retries = Boot.finish, [RetryAfter(seconds=0)]
+    monkeypatch.setattr(
+        Boot, "finish", lambda self: retries.pop() if retries else replace(finish(self), with_next=True)
+    )
+    cloud.host("lab1")
+    assert cloud.settled(cloud.boot()).vm_state == VmState.ACTIVE
+    assert not retries and "could not be recorded" not in caplog.text
 
 
 def test_a_failure_in_a_shared_commit_is_attributed_to_its_step_and_frees_the_claim(cloud, monkeypatch):
