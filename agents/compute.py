@@ -343,6 +343,12 @@ class ComputeAgent(ComputeAPI):
         """Delete the templates of instant servers that have not been used lately."""
         instant.clean(self.machine.driver)
 
+    @every(30)
+    def warm_spares(self) -> None:
+        """Create the paused clones that the spares of the warm pool have lost."""
+        if self.machine.adoption.adopted.is_set():
+            instant.warm_spares(self._guests)
+
     @every(2400)
     def run_image_cache_manager_pass(self) -> None:
         """Remove base images no server here is made of and nobody asked for lately."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 SERVER_PROPERTY = "nova0:instant"  # It overrides IMAGE_PROPERTY.
+SPARE = "spare"  # With this value of SERVER_PROPERTY, a new server waits in the warm pool instead of starting.
 IMAGE_PROPERTY = "nova0_instant"
 PROTOCOL_PROPERTY, PROTOCOL = "nova0_instant_protocol", "1"  # An image with this property can become a template.
 CHANNEL = "org.nova0.instant"  # This is the name of the virtio serial port on which a clone receives its identity.
@@ -18,3 +19,8 @@ def requested_value(metadata: Mapping[str, str], image_properties: Mapping[str, 
     """Return the value with which a server or its image requests an instant start, or "" if neither does."""
     value = str(metadata.get(SERVER_PROPERTY, image_properties.get(IMAGE_PROPERTY, ""))).strip().lower()
     return "" if value in ("no", "false", "0", "off") else value
+
+
+def is_spare(metadata: Mapping[str, str]) -> bool:
+    """Return whether a server's metadata asks for the warm pool. It has no effect on a server that has started."""
+    return metadata.get(SERVER_PROPERTY) == SPARE

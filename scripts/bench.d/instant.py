@@ -1,6 +1,7 @@
-"""Measures the time from a request for a tiny server to its SSH banner, as a clone and as a cold boot. It needs root.
+"""Measures the time from a request for a tiny server to its SSH banner. It needs root.
 
-The guests are emulated. Each is deleted before the next round, and the template exists before the first round.
+Each round starts a server from the warm pool, as a new clone, and with a cold boot. The guests are emulated.
+Each is deleted before the next one starts, and the template exists before the first round.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from specification import measured, write_block
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
 from nova0.host.image.tiny.build import build, recipe
-from nova0.objects.instant import CLONED_NOTE, SERVER_PROPERTY
+from nova0.objects.instant import CLONED_NOTE, SERVER_PROPERTY, SPARE
 from tests.vm.hosts import Switch
 from tests.vm.test_operations import RealCloud
 from tests.vm.test_three_hosts import Lab
@@ -27,9 +28,13 @@ from tests.waiting import wait_until
 KEPT = Path(tempfile.gettempdir()) / "nova0-tests"  # The tests keep the image and libvirt's cache here too.
 
 
-def time_to_banner(lab: Lab, cloud: RealCloud, *, instant: bool) -> float:
+def time_to_banner(lab: Lab, cloud: RealCloud, *, instant: bool, from_pool: bool = False) -> float:
     """Create a server, return the seconds until it sends its SSH banner, and delete it."""
     server = {"name": "one", "imageRef": cloud.image, "flavorRef": "small", "networks": [{"uuid": cloud.network}]}
+    spare = None
+    if from_pool:
+        body = {"server": server | {"metadata": {SERVER_PROPERTY: SPARE}}}
+        spare = cloud.rested(cloud.request("POST", "/v2.1/servers", body).json()["server"]["id"])["id"]
     server |= {"key_name": "mine", "metadata": {SERVER_PROPERTY: str(instant)}}
     start = time.perf_counter()
     uuid = cloud.request("POST", "/v2.1/servers", {"server": server}).json()["server"]["id"]
@@ -43,11 +48,10 @@ def time_to_banner(lab: Lab, cloud: RealCloud, *, instant: bool) -> float:
     if lab.first.within(cloud.network, "bash", "-c", f"exec 3</dev/tcp/{address}/22; head -c 4 <&3") != "SSH-":
         raise SystemExit("bench: the guest sent no SSH banner")
     seconds = time.perf_counter() - start
-    if log.read_text().startswith(CLONED_NOTE) != instant:
+    if log.read_text().startswith(CLONED_NOTE) != instant or spare not in (None, uuid):
         raise SystemExit(f"bench: the server did not start as requested: {log.read_text()[:300]}")
     cloud.rested(uuid)
-    cloud.request("DELETE", f"/v2.1/servers/{uuid}")
-    wait_until(lambda: cloud.request("GET", f"/v2.1/servers/{uuid}").status_code == 404, "the server is deleted")
+    cloud.clear()
     return seconds
 
 
@@ -68,16 +72,18 @@ def main() -> None:
                 key = {"name": "mine", "public_key": cloud.sql("SELECT public_key FROM keypair")[0][0]}
                 cloud.request("POST", "/v2.1/os-keypairs", {"keypair": key})
                 first = time_to_banner(lab, cloud, instant=True)
-                times = [[time_to_banner(lab, cloud, instant=one) for one in (True, False)] for _ in range(rounds)]
+                modes = ({"instant": True, "from_pool": True}, {"instant": True}, {"instant": False})
+                times = [[time_to_banner(lab, cloud, **mode) for mode in modes] for _ in range(rounds)]
         finally:
             lab.end()
     finally:
         switch.close()
-    clone, cold = (median(column) for column in zip(*times, strict=True))
+    pool, clone, cold = (median(column) for column in zip(*times, strict=True))
     text = (
         f"{measured()}, as medians of {rounds} alternating rounds with emulated guests: an instant `tiny` server sends "
         f"its SSH banner {clone:.2f} s after the request, and a cold boot takes {cold:.2f} s. The ratio is "
-        f"{clone / cold:.2f}. The first instant server, which also creates the template, took {first:.2f} s."
+        f"{clone / cold:.2f}. A server from the warm pool takes {pool:.2f} s. The first instant server, which also "
+        f"creates the template, took {first:.2f} s."
     )
     print(text)
     write_block("bench instant", text)

@@ -151,6 +151,37 @@ def test_the_image_property_asks_for_a_clone_and_an_unsuitable_image_boots_norma
     real.clear()
 
 
+def test_a_launch_takes_a_paused_spare_with_its_own_identity_also_after_an_agent_restart(real, tmp_path):
+    def qemu_of(server):
+        try:
+            return process_of(server, real.templates()[0].stat().st_uid)
+        except OSError:
+            return None
+
+    (tmp_path / "data").write_text("#!/bin/sh\necho precious >> /root/data\n")
+    spare = real.launch("spare", "--spare")
+    assert (spare["status"], spare["instant"]) == ("SHUTOFF", True)
+    paused = qemu_of(spare["id"])
+    made = real.launch("one", "--instant", "--user-data", str(tmp_path / "data"), "--wait")
+    assert (made["id"], made["instant"], qemu_of(made["id"])) == (spare["id"], True, paused) and paused
+    first = real.ssh(f"hostname; cat /root/data; {IDENTITY}").split()
+    assert first[:2] == ["one", "precious"]
+
+    real.wait_idle()
+    [(second,)] = real.sql("SELECT uuid FROM instance WHERE name = 'spare' AND deleted_at IS NULL")
+    before = qemu_of(second)
+    real.nova0("down")
+    real.nova0("up", "--daemon")
+    wait_until(lambda: qemu_of(second) not in (None, before), "the spare is warm again", timeout_s=90, interval_s=0.5)
+    assert real.show(second)["status"] == "SHUTOFF"
+    assert real.launch("two", "--instant")["id"] == second
+    assert not set(real.ssh(f"hostname; {IDENTITY}", "two").split()) & set(first)
+    assert real.do(second, "os-migrateLive", LIVE | {"host": "lab2"})[HOST] == "lab2"
+    assert real.ssh("hostname", "two") == "two"
+    real.clear()
+    assert not list(real.host_dirs["lab1"].glob("images/_templates/spares/*"))
+
+
 def test_a_restarted_agent_keeps_confirmed_clones_and_destroys_an_unconfirmed_one(real):
     real.launch("one", "--instant")
     real.ssh("echo memory > /dev/shm/data")

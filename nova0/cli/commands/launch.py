@@ -19,6 +19,8 @@ that fails. --lan gives the server an address on the LAN (see `nova0 network lan
 
 --instant clones the server from a booted template. The project's first such server of an image and a flavor on a host
 creates the template. A server that cannot be cloned boots normally, and the command prints the reason.
+--spare adds a paused clone to the project's warm pool instead of starting a server. A later --instant launch with the
+same image, flavor and network takes that clone, and the pool gets a new one.
 
 Choosing a host requires the admin role. If OS_CLOUD is not set, --host uses the `nova0-admin` credentials to create the
 server in your project, with a copy of your public key.
@@ -49,6 +51,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", nargs="?", metavar="NAME", help="name of the new server (default: generated)")
     parser.add_argument("--container", action="store_true", help="start a container instead of a virtual machine")
     parser.add_argument("--instant", action="store_true", help="clone the server from a booted template")
+    parser.add_argument("--spare", action="store_true", help="add a paused clone to the warm pool")
     parser.add_argument("--flavor", metavar="FLAVOR", help="flavor (default: the smallest that fits the image)")
     sizes.configure(parser)
     parser.add_argument("--network", metavar="NETWORK", help="network, or none for no network (default: private)")
@@ -95,8 +98,17 @@ def run(args: argparse.Namespace) -> int:
     is_clone = None
     if args.no_wait:
         progress.end()
-        instant.warn_of_image(args.name, args.instant, image)
+        instant.warn_of_image(args.name, args.instant or args.spare, image)
         server = cloud.get("compute", f"/servers/{server_id}")["server"]
+    elif args.spare:
+        try:
+            server = launching.built(cloud, server_id, progress, args.timeout, "SHUTOFF")
+        except KeyboardInterrupt:
+            progress.end()
+            raise launching.interrupted(cloud, args.name) from None
+        finally:
+            progress.end()
+        is_clone = instant.report(cloud, server, image)
     else:
         try:
             deadline = time.monotonic() + args.timeout
@@ -123,6 +135,8 @@ def run(args: argparse.Namespace) -> int:
         show_json({**shown, "lan_address": lan_address, "stages": stages, "instant": is_clone})
     elif args.no_wait:
         print(f"{args.name} is being created: see `nova0 ps`")
+    elif args.spare:
+        print(f"{args.name} is in the warm pool: the next matching `nova0 launch --instant` takes it")
     elif image.get("disk_format") == "iso":
         print(f"{args.name} is booting from its CD: `nova0 vnc {servers.typed(args.name)}` shows its screen")
     else:

@@ -24,7 +24,7 @@ from nova0.cli.servers import built_images, host_view, login_key, servers, short
 from nova0.controller.compute.expiry.times import EXPIRES_AT
 from nova0.disk_image.layout import ROOT_TAR
 from nova0.objects.capabilities import CONTAINER
-from nova0.objects.instant import SERVER_PROPERTY
+from nova0.objects.instant import SERVER_PROPERTY, SPARE
 
 STAGE_OF_TASK = {
     None: "scheduling",
@@ -60,6 +60,8 @@ def create(
     """
     if getattr(args, "instant", False) and args.container:
         raise Failure("--instant cannot be combined with --container: only virtual machines can be cloned", code=2)
+    if is_spare := getattr(args, "spare", False):
+        _check_spare(args)
     given, images = sizes.requested(args), list(cloud.pages("image", "/images", "images"))
     flavors = cloud.get("compute", "/flavors/detail")["flavors"]
     if is_container := getattr(args, "container", False):
@@ -81,7 +83,7 @@ def create(
         from nova0.cli import compat
 
         compat.warn_duplicate_name(args.name)
-    args.name = args.name or invented(taken)
+    args.name = args.name or (f"spare-{secrets.token_hex(3)}" if is_spare else invented(taken))
     lan = lans.required_lan(cloud) if getattr(args, "lan", False) else None
     body: dict[str, Any] = {"name": args.name}
     if cell := getattr(args, "cell", None):
@@ -95,15 +97,15 @@ def create(
         body["block_device_mapping_v2"] = [kinds | {"uuid": id} for id in volume_ids]
     if args.expires:
         body["metadata"] = {EXPIRES_AT: args.expires}
-    if getattr(args, "instant", False):
-        body.setdefault("metadata", {})[SERVER_PROPERTY] = "true"
+    if is_spare or getattr(args, "instant", False):
+        body.setdefault("metadata", {})[SERVER_PROPERTY] = SPARE if is_spare else "true"
     if is_missing and is_container:
         image = built_images.add(cloud, args.image, CONTAINER, progress or Progress(quiet=True), public=False)
     elif is_missing:
         image = _download(cloud, args, progress or Progress(quiet=True))
     flavor = _sized_flavor(cloud, flavors, image, given) if given else choose_flavor(flavors, image, args.flavor)
     body |= {"imageRef": image["id"], "flavorRef": flavor["id"]}
-    if (key := args.key or login_key.default(cloud)) and key != "none":
+    if not is_spare and (key := args.key or login_key.default(cloud)) and key != "none":
         body["key_name"] = key
     creator = cloud
     if args.host:
@@ -119,6 +121,13 @@ def create(
     except KeyboardInterrupt:
         raise interrupted(cloud, args.name) from None
     return server_id, image
+
+
+def _check_spare(args: argparse.Namespace) -> None:
+    """Refuse the options that a spare cannot use."""
+    for name in ("container", "lan", "key", "user_data", "cell", "wait"):
+        if getattr(args, name):
+            raise Failure(f"--spare cannot be combined with --{name.replace('_', '-')}", code=2)
 
 
 def _in_cell(cloud: Cloud, cell: str, args: argparse.Namespace) -> dict[str, Any]:
@@ -277,8 +286,8 @@ def choose_networks(cloud: Cloud, wanted: str | None) -> Any:
     raise Failure(f"select a network with --network ({have}), or use --network none")
 
 
-def built(cloud: Cloud, server_id: str, progress: Progress, timeout_s: float) -> dict[str, Any]:
-    """Show its stages until it is ACTIVE. Raises Failure with the server's fault, or when time is up."""
+def built(cloud: Cloud, server_id: str, progress: Progress, timeout_s: float, status: str = "ACTIVE") -> dict[str, Any]:
+    """Show a new server's stages until it has `status`. Raise Failure with its fault, or after the timeout."""
     deadline = time.monotonic() + timeout_s
     while True:
         server: dict[str, Any] = cloud.get("compute", f"/servers/{server_id}")["server"]
@@ -286,7 +295,7 @@ def built(cloud: Cloud, server_id: str, progress: Progress, timeout_s: float) ->
             raise Failure(
                 f"{server['name']}: {fault(cloud, server)}; `nova0 rm {servers.typed(server['name'])}` removes it"
             )
-        if server["status"] == "ACTIVE":
+        if server["status"] in (status, "ACTIVE"):
             return server
         progress.stage(STAGE_OF_TASK.get(server.get("OS-EXT-STS:task_state"), "booting"))
         _check(deadline, server, timeout_s)

@@ -17,7 +17,7 @@ import msgspec
 from oslo_config import cfg
 
 from nova0.config import declare
-from nova0.controller.compute import block_devices, boot_image, flavors, server_groups
+from nova0.controller.compute import block_devices, boot_image, flavors, server_groups, warm_pool
 from nova0.controller.compute import devices as guest_devices
 from nova0.controller.compute.expiry import times as expiry
 from nova0.controller.conductor import instance_actions
@@ -31,7 +31,7 @@ from nova0.controller.network import groups, requested
 from nova0.controller.quota import check
 from nova0.controller.volume.servers import blank_disks
 from nova0.controller.volume.servers import life as volumes
-from nova0.objects import fields, numa
+from nova0.objects import fields, instant, numa
 from nova0.objects.devices import device_path
 from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef
@@ -87,6 +87,7 @@ class Wanted:
     admin_password: str | None = None
     uuid: str | None = None  # A parent cloud chooses the ID of its server.
     resource_sites: dict[str, str] = field(default_factory=dict)  # These cells have the resources with these IDs.
+    may_take_spare: bool = True  # A caller that changes the new server's ports or spec clears this.
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -141,6 +142,8 @@ def boot(context: RequestContext, wanted: Wanted, route: CellRoute | None = None
     )
     if route is None:
         _check_place(spec)
+    if instant.is_spare(wanted.metadata):
+        warm_pool.check_spare(spec, has_user_data=bool(wanted.user_data), may_go_to_cell=route is not None)
     expiry.check_of_server(wanted.metadata, {})
     check.metadata_items(context.project_id, len(wanted.metadata))
     count = check.servers_allowed(
@@ -156,6 +159,17 @@ def boot(context: RequestContext, wanted: Wanted, route: CellRoute | None = None
     if group is not None:
         server_groups.add(group, uuids)
     reservation = "r-" + "".join(secrets.choice(_RESERVATION_LETTERS) for _ in range(8))
+    common = {
+        "user_id": context.user_id,
+        "user_data": wanted.user_data,
+        "metadata": wanted.metadata,
+        "tags": sorted(set(wanted.tags)),
+        "reservation_id": reservation,
+    }
+    may_take_spare = wanted.may_take_spare and wanted.at_most == 1 and not (route or wanted.uuid)
+    if may_take_spare and (spare := warm_pool.find(context.project_id, spec, wanted.metadata)):
+        names = {"name": wanted.name, "hostname": _hostname(wanted, "", spare.uuid)}
+        return [warm_pool.take(spare, context, spec, common | names)]
     rows = []
     for index, uuid in enumerate(uuids):
         number = f"-{index + 1}" if wanted.at_most > 1 else ""
@@ -164,16 +178,12 @@ def boot(context: RequestContext, wanted: Wanted, route: CellRoute | None = None
             name=wanted.name + number,
             hostname=_hostname(wanted, number, uuid),
             project_id=context.project_id,
-            user_id=context.user_id,
             spec=msgspec.structs.replace(spec, launch_index=index),
             vm_state=VmState.BUILDING,
             task_state=TaskState.SCHEDULING,
             availability_zone=spec.zone,
-            user_data=wanted.user_data,
             admin_password=wanted.admin_password if spec.config_drive else None,  # the only way into a guest
-            metadata=wanted.metadata,
-            tags=sorted(set(wanted.tags)),
-            reservation_id=reservation,
+            **common,
         )
         if route:
             data = {"target": route.target, "networks": wanted.networks or None, "multiattach": wanted.multiattach}

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+from nova0.controller.compute import warm_pool
 from nova0.controller.conductor.kinds import ANY, Rule
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
@@ -23,6 +24,10 @@ def check(action: str, rule: Rule, row: InstanceRow, context: RequestContext) ->
     """Raises Conflict with Nova's text when what `action` names may not begin now."""
     if rule.lock_blocks and row.locked_by and not context.is_admin:
         raise Conflict(f"Instance {row.uuid} is locked")
+    if rule.must_have_launched and row.vm_state == VmState.STOPPED and warm_pool.is_spare(row):
+        raise Conflict(
+            f"Cannot '{action}' instance {row.uuid}: it is a spare in the warm pool. Create an instant server to use it"
+        )
     if rule.vm_states is not ANY and row.vm_state not in rule.vm_states:
         raise Conflict(f"Cannot '{action}' instance {row.uuid} while it is in vm_state {row.vm_state}")
     if rule.task_states is not ANY and row.task_state not in rule.task_states:

@@ -15,10 +15,11 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import new_id, now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
-from nova0.controller.errors import Conflict, Forbidden
+from nova0.controller.errors import BadRequest, Conflict, Forbidden
 from nova0.controller.hosts import migrations
 from nova0.controller.quota import check as quota
 from nova0.controller.volume.migration import holds
+from nova0.objects import instant
 from nova0.objects.states import VmState
 
 MOST_QUEUED = 64  # operations on one server
@@ -116,6 +117,8 @@ def set_metadata(uuid: str, context: RequestContext, metadata: dict[str, str]) -
     row = instances.get(uuid, context)
     preconditions.check("update metadata of", preconditions.UPDATE_METADATA, row, context)
     expiry.check_of_server(metadata, row.metadata)
+    if instant.is_spare(metadata) and not instant.is_spare(row.metadata):
+        raise BadRequest(f"{instant.SERVER_PROPERTY}={instant.SPARE} can be set only when a server is created.")
     _touch(row, metadata=metadata)
 
 

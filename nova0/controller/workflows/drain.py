@@ -10,7 +10,9 @@ from dataclasses import replace
 import msgspec
 
 from nova0.controller.caller import Caller
+from nova0.controller.compute import warm_pool
 from nova0.controller.compute.service import server_actions
+from nova0.controller.compute.service import servers as server_service
 from nova0.controller.conductor.base import Done, Failed, RetryAfter
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, MigrationRow
 from nova0.controller.db.operation_tables import UNDER_WAY, OperationRow
@@ -114,7 +116,9 @@ class Drain(Workflow[DrainState]):
             if self.state.waited_s > BUSY_TIMEOUT_S and not (cold or live):
                 raise Failed(f"the server is still busy with {server.task_state or busy[0].kind}")
             return None
-        if state == VmState.RESIZED and cold:
+        if warm_pool.is_spare(server):  # A spare has no data, and cannot be moved.
+            self._start(server_service.delete, id)
+        elif state == VmState.RESIZED and cold:
             self._start(server_actions.confirm_resize, id)
         elif server.host != self.state.label and state != VmState.RESIZED and not server.task_state:
             if self._started(server_actions.shelve_offload, id):

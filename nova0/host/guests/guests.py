@@ -143,6 +143,8 @@ class Guests:
         reason = found.reason if found else ""
         if state == PowerState.PAUSED and uuid in self.paused_for_backup:
             state, reason = PowerState.RUNNING, ""
+        if found and record and record.is_spare:  # Its template may be booting, or its clone is paused.
+            state, reason = PowerState.SHUTDOWN, ""
         by_person = bool(record and record.by_person and (state == PowerState.RUNNING if record.run else state in OFF))
         if by_person and not reason:
             reason = f"{'stopped' if state in OFF else 'started'} locally by an operator"

@@ -19,7 +19,8 @@ from gevent.lock import RLock
 from nova0.mesh.errors import BadArguments
 from nova0.objects.errors import DriverError
 from nova0.objects.host import LocalAction
-from nova0.objects.instance import Instance
+from nova0.objects.instance import Instance, disk_on
+from nova0.objects.instant import is_spare
 from nova0.objects.volume import Mirror
 from nova0.system import atomic_file
 from nova0.system.threads import offload
@@ -58,6 +59,12 @@ class Record(msgspec.Struct, kw_only=True, gc=False):
     @property
     def uuid(self) -> str:
         return self.instance.uuid
+
+    @property
+    def is_spare(self) -> bool:
+        """Return whether the server waits in the warm pool, and has never been started."""
+        has_started = self.leased or self.started_at is not None
+        return not has_started and is_spare(self.instance.metadata) and not disk_on("", self.instance.disk)
 
 
 _decoder = msgspec.json.Decoder(Record)

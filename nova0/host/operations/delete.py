@@ -10,6 +10,7 @@ import shutil
 
 from nova0.host.guests.guests import Guests
 from nova0.host.guests.records import checked_uuid
+from nova0.host.operations import instant
 from nova0.objects.errors import DriverError, NetworkError, Stale, VolumeError
 from nova0.objects.instance import storage_of
 from nova0.system.crashpoints import crash_point
@@ -39,6 +40,7 @@ def remove(guests: Guests, uuid: str) -> None:
         coming.close()
     guests.outgoing.pop(uuid, None)
     guests.driver.remove(uuid)  # raises: nothing is taken from under a guest that may still run
+    instant.forget(guests.driver, uuid)
     failed: list[str] = []
     try:
         if record:

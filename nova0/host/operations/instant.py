@@ -8,9 +8,10 @@ from functools import partial
 from nova0.host.guests.guests import Guests
 from nova0.host.virt.clones import GuestClones, templates_directory
 from nova0.host.virt.driver import Driver
+from nova0.mesh.errors import MeshError
 from nova0.objects.errors import NotSupported
 from nova0.objects.instance import Instance, disk_on
-from nova0.objects.instant import requested_value
+from nova0.objects.instant import is_spare, requested_value
 
 LOG = logging.getLogger(__name__)
 
@@ -21,9 +22,38 @@ def is_requested(instance: Instance) -> bool:
 
 
 def prepare(guests: Guests, instance: Instance) -> None:
-    """Create the template for a defined server unless it exists. The caller holds the server's lock."""
+    """Create a defined server's template, and the paused clone of a spare. The caller holds the server's lock."""
     if clones := _clones(guests.driver.for_server(instance)):
-        clones.prepare(instance, partial(guests.check, instance.uuid, instance.generation))
+        work = clones.hold if is_spare(instance.metadata) else clones.prepare
+        work(instance, partial(guests.check, instance.uuid, instance.generation))
+
+
+def is_held(guests: Guests, instance: Instance) -> bool:
+    """Return whether a server's guest is a paused clone that has not been started yet."""
+    clones = _clones(guests.driver.for_server(instance)) if is_requested(instance) else None
+    return clones is not None and clones.holds(instance.uuid)
+
+
+def warm_spares(guests: Guests) -> None:
+    """Give a paused clone to each spare that has lost it, for example through a restart of this host."""
+    for uuid in [record.uuid for record in guests.records.all() if record.is_spare]:
+        if guests.locks.held(uuid):
+            continue
+        with guests.locks.hold(uuid):
+            if (record := guests.records.get(uuid)) is None or not record.is_spare:
+                continue
+            try:
+                for port in () if is_held(guests, record.instance) else record.instance.ports:
+                    guests.plug(record.instance, port)
+                prepare(guests, record.instance)
+            except MeshError as error:
+                LOG.warning("%s: cannot prepare the spare %s: %s", guests.host, uuid, error)
+
+
+def forget(driver: Driver, uuid: str) -> None:
+    """Release what the warm pool has kept for a server whose guest was removed."""
+    if clones := _if_used(driver):
+        clones.forget(uuid)
 
 
 def start(guests: Guests, instance: Instance, generation: int) -> bool:

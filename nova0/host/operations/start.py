@@ -23,9 +23,9 @@ from nova0.system.crashpoints import crash_point
 def start(guests: Guests, uuid: str, generation: int) -> GuestInfo:
     """See ComputeAPI.start."""
     with guests.work_on(uuid, generation):
-        guests.record(uuid, generation)
+        is_held = instant.is_held(guests, guests.record(uuid, generation).instance)
         found = guests.driver.find(uuid)
-        if found is not None and found.power_state in (PowerState.RUNNING, PowerState.PAUSED):
+        if found is not None and found.power_state in (PowerState.RUNNING, PowerState.PAUSED) and not is_held:
             return guests.info(uuid, found)
         start_with_permission(guests, uuid, generation, found)
         return guests.info(uuid)

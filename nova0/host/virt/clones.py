@@ -55,6 +55,16 @@ class GuestClones(ABC):
         Otherwise leave the guest off and its disk unchanged, write the reason to its console log, and return False.
         """
 
+    def hold(self, instance: Instance, check: Callable[[], None]) -> None:  # noqa: B027 - Drivers need not have a pool.
+        """Keep a paused clone of a defined server ready for `start`. If that is impossible, leave the guest off."""
+
+    def holds(self, uuid: str) -> bool:
+        """Return whether a server's guest is a paused clone from `hold`."""
+        return False
+
+    def forget(self, uuid: str) -> None:  # noqa: B027 - Drivers need not have a pool.
+        """Release what `hold` has kept for a server whose guest was removed."""
+
     @abstractmethod
     def recover(self) -> None:
         """Destroy the booting templates and the unconfirmed clones that an earlier agent process has left."""

@@ -11,13 +11,14 @@ import pytest
 from gevent import socket
 from msgspec.structs import replace
 
-from nova0.host.disk import overlay
+from nova0.host.disk import overlay, ownership
 from nova0.host.virt.clones import templates_directory
 from nova0.host.virt.driver import GuestDisks
 from nova0.host.virt.libvirt import guest_xml
 from nova0.host.virt.libvirt.domain import clone_memory
 from nova0.host.virt.libvirt.instant import domain_xml, handshake, requirements, root_disk
 from nova0.host.virt.libvirt.instant.requirements import CannotClone
+from nova0.host.virt.libvirt.instant.spare_disks import SpareDisks
 from nova0.host.virt.libvirt.instant.templates import STATE, Templates
 from nova0.host.virt.libvirt.migration import incoming_xml
 from nova0.objects.devices import GuestDevices
@@ -169,3 +170,16 @@ def test_a_host_does_not_import_the_cloning_code_at_startup():
         "assert 'nova0.host.virt.libvirt.instant' not in sys.modules"
     )
     subprocess.run([sys.executable, "-c", program], check=True)
+
+
+@pytest.mark.parametrize(("content", "expected"), [(b"template", b"empty"), (b"user's data", b"user's data")])
+def test_a_spares_disk_is_emptied_only_if_it_equals_the_templates(tmp_path, content, expected):
+    spares, disk, template = SpareDisks(tmp_path), tmp_path / "disk", tmp_path / "template"
+    disk.write_bytes(b"empty")
+    template.write_bytes(b"template")
+    spares.keep("one", disk, template)
+    Templates(tmp_path).clean(max_count=0, max_idle_s=0)
+    assert spares.servers() == ["one"]
+    disk.write_bytes(content)
+    spares.restore("one", disk, ownership.ours())
+    assert disk.read_bytes() == expected

@@ -16,6 +16,7 @@ from gevent.event import Event
 from msgspec import field
 
 from nova0.config import CONF
+from nova0.controller.compute import warm_pool
 from nova0.controller.conductor import start_permission
 from nova0.controller.conductor.cancellation import supersede
 from nova0.controller.conductor.instance_view import plan
@@ -68,6 +69,8 @@ class BootState(State):
     not_cleaned: list[str] = field(default_factory=list)  # The hosts that may still have a disk of the server.
     database_outages: int = field(name="unavailable", default=0)
     power_state: int = PowerState.RUNNING
+    delay_s: float = 0.0  # The boot waits this long before it begins.
+    is_spare: bool = False  # The server stays in the warm pool instead of starting.
 
 
 @dataclass
@@ -93,6 +96,9 @@ class Boot(ServerOperation[BootState]):
 
     def schedule(self) -> Done | RetryAfter:
         """Choose a host and claim it, in one transaction: for all servers asked for together, or for this one."""
+        if self.state.delay_s:
+            delay_s, self.state.delay_s = self.state.delay_s, 0.0
+            return RetryAfter(seconds=delay_s)
         scheduler = self.context.scheduler
         self._wait_for_the_batch()
         if self.row.attempt > CLAIM_TRIES:
@@ -178,7 +184,8 @@ class Boot(ServerOperation[BootState]):
             return RetryAfter(seconds=retry.DATABASE_OUTAGE.pause_s, at_work=True)
         except MeshError as error:
             return self._elsewhere(row, error)
-        return Done(then=self._tell_networks)
+        self.state.is_spare = warm_pool.is_spare(row)
+        return Done(then=self._tell_networks, next="finish" if self.state.is_spare else None)
 
     def start(self) -> Done | RetryAfter:
         """The host asks for permission, then starts the guest."""
@@ -195,7 +202,12 @@ class Boot(ServerOperation[BootState]):
         return Done(with_next=True)
 
     def finish(self) -> Done:
-        """ACTIVE."""
+        """Mark the server as ACTIVE, or as SHUTOFF if it is a spare."""
+
+        def leave_in_pool() -> None:
+            set_instance(self.uuid, vm_state=VmState.STOPPED, task_state=None, power_state=int(PowerState.SHUTDOWN))
+            self._owe_drops()
+            finish_action(self)
 
         def commit() -> None:
             set_instance(
@@ -212,7 +224,10 @@ class Boot(ServerOperation[BootState]):
             self._owe_drops()
             finish_action(self)
 
-        return Done(commit=commit, then=lambda: self.context.scheduler.built(self.uuid))
+        return Done(
+            commit=leave_in_pool if self.state.is_spare else commit,
+            then=lambda: self.context.scheduler.built(self.uuid),
+        )
 
     def settle(self) -> Done | RetryAfter:
         """The host had permission to start and then fell silent: only it can say whether the guest runs. The server

@@ -118,6 +118,7 @@ def run_instances(
         user_data=instance_attributes.checked_user_data(user_data),
         networks=[{"port": one.port.id} if one.port else {"uuid": one.subnet.network_id} for one in nics],
         security_groups=tuple(nics[0].groups),
+        may_take_spare=False,
     )
     behavior = {"deletion_protected": disable_api_termination}
     behavior["delete_on_shutdown"] = instance_attributes.terminates(instance_initiated_shutdown_behavior)

@@ -7,7 +7,7 @@ import os
 import shutil
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -25,6 +25,7 @@ from nova0.host.virt.libvirt.domain import power
 from nova0.host.virt.libvirt.domain.backup import OnDomain
 from nova0.host.virt.libvirt.instant import device_state, domain_xml, handshake, requirements, root_disk, templates
 from nova0.host.virt.libvirt.instant.requirements import CannotClone
+from nova0.host.virt.libvirt.instant.spare_disks import SpareDisks
 from nova0.host.virt.libvirt.library import libvirt
 from nova0.host.virt.libvirt.migration import sockets
 from nova0.host.virt.libvirt.migration.peer_to_peer import MEMORY as INCOMING_SOCKET
@@ -49,12 +50,17 @@ class DomainClones(GuestClones):
     def __init__(self, driver: Hypervisor) -> None:
         self._driver, self._host = driver, driver.host
         self._templates = templates.Templates(driver.state_dir)
+        self._spare_disks = SpareDisks(driver.state_dir)
+        self._held: dict[str, socket.socket] = {}  # The values are the identity channels of paused clones.
         self._transfers = driver.state_dir / "images" / "_transfers"
         self._booting: dict[str, Event] = {}  # Each event is set when the template with that key is done.
-        self._failures: dict[str, tuple[float, str]] = {}  # The values are the monotonic time and the reason.
+        self._failures: dict[str, tuple[float, str]] = {}  # Each template or spare has a monotonic time and a reason.
         self._changing = RLock()  # Cleaning must not see a template that is half stored.
 
     def prepare(self, instance: Instance, check: Check) -> None:
+        if self.holds(instance.uuid):
+            return
+        self._drop_held(instance.uuid)
         try:
             key, definition = self._identify(instance)
         except _FAILURES:
@@ -75,19 +81,37 @@ class DomainClones(GuestClones):
 
     def start(self, instance: Instance, check: Check) -> bool:
         try:
-            key, definition = self._identify(instance)
-            if (template := self._templates.use(key)) is None:
-                raise CannotClone(self._recent_failure(key) or "its template was deleted before it started")
-            try:
-                self._start_clone(instance, template, definition, check)
-            except _FAILURES:
-                offload(self._templates.discard, key)  # It may be damaged, so the next server creates a new one.
-                raise
+            if self.holds(instance.uuid):
+                self._start_held(instance, check)
+            else:
+                self._drop_held(instance.uuid)
+                with self._template_for(instance) as (template, definition), self._attempt(instance.uuid):
+                    self._confirm(instance, self._load_clone(instance.uuid, template, definition), check)
         except _FAILURES as error:
-            self._destroy(instance.uuid)  # This raises if the clone could not be stopped.
-            self._note(instance.uuid, BOOTED_NOTE + self._reason(instance, error))
+            self._give_up(instance, error)
             return False
         return True
+
+    def hold(self, instance: Instance, check: Check) -> None:
+        uuid = instance.uuid
+        if self.holds(uuid) or self._recent_failure(uuid):
+            return
+        self.prepare(instance, check)
+        try:
+            with self._template_for(instance) as (template, definition), self._attempt(uuid):
+                with self._changing:
+                    offload(self._spare_disks.keep, uuid, self._disk(uuid), template / templates.DISK)
+                self._held[uuid] = self._load_clone(uuid, template, definition)
+        except _FAILURES as error:
+            self._failures[uuid] = time.monotonic(), self._give_up(instance, error)
+
+    def holds(self, uuid: str) -> bool:
+        return uuid in self._held and bool(self._on_domain(uuid)(lambda domain: domain_xml.channel(domain.XMLDesc())))
+
+    def forget(self, uuid: str) -> None:
+        if channel := self._held.pop(uuid, None):
+            channel.close()
+        self._spare_disks.drop(uuid)
 
     def recover(self) -> None:
         for uuid in self._templates.interrupted():
@@ -97,6 +121,8 @@ class DomainClones(GuestClones):
                     self._note(uuid, BOOTED_NOTE + "its host's agent was restarted during the start")
             self._remove_temporary_files(uuid)
             self._templates.empty_disk(uuid).unlink(missing_ok=True)
+        for uuid in self._spare_disks.servers():
+            self._drop_held(uuid)
         self.clean()
 
     def clean(self) -> None:
@@ -124,33 +150,82 @@ class DomainClones(GuestClones):
             self._reset(uuid)
         self.clean()
 
-    def _start_clone(self, instance: Instance, template: Path, definition: str, check: Check) -> None:
-        uuid, owner, on_domain = instance.uuid, self._driver.owner(), self._on_domain(instance.uuid)
-        memory = self._temporary(uuid, MEMORY)
+    @contextmanager
+    def _template_for(self, instance: Instance) -> Iterator[tuple[Path, str]]:
+        """Yield the directory of a stopped server's template, and the server's definition. Raise CannotClone."""
+        key, definition = self._identify(instance)
+        if (template := self._templates.use(key)) is None:
+            raise CannotClone(self._recent_failure(key) or "its template was deleted before it started")
+        try:
+            yield template, definition
+        except _FAILURES:
+            offload(self._templates.discard, key)  # It may be damaged, so the next server creates a new one.
+            raise
+
+    def _load_clone(self, uuid: str, template: Path, definition: str) -> socket.socket:
+        """Start a server's domain as a paused clone, and return its identity channel."""
+        owner, memory = self._driver.owner(), self._temporary(uuid, MEMORY)
 
         def copy_files() -> bytes:
             root_disk.copy(template / templates.DISK, self._disk(uuid), owner)
             os.link(template / templates.MEMORY, memory)
             return (template / templates.STATE).read_bytes()
 
-        with self._attempt(uuid):
-            state = offload(copy_files)
-            self._note(uuid, CLONED_NOTE)
-            with self._launch(uuid, partial(domain_xml.clone, definition, memory)) as channel:
-                memory.unlink()  # No other QEMU can reach the file without this name.
-                device_state.load(on_domain, self._directory(uuid) / INCOMING_SOCKET, owner, state)
-                on_domain(power.unpause)
-                crash_point("host.instant.resumed")
-                handshake.reseed(channel, instance, CONF.instant.confirmation_timeout, check)
-                on_domain(_release)
+        state = offload(copy_files)
+        self._note(uuid, CLONED_NOTE)
+        with ExitStack() as on_failure:
+            channel = on_failure.enter_context(self._launch(uuid, partial(domain_xml.clone, definition, memory)))
+            memory.unlink()  # No other QEMU can reach the file without this name.
+            device_state.load(self._on_domain(uuid), self._directory(uuid) / INCOMING_SOCKET, owner, state)
+            on_failure.pop_all()
+        return channel
+
+    def _confirm(self, instance: Instance, channel: socket.socket, check: Check) -> None:
+        """Resume a paused clone, give it its identity, and connect it to its networks. This closes the channel."""
+        on_domain = self._on_domain(instance.uuid)
+        with channel:
+            on_domain(power.unpause)
+            crash_point("host.instant.resumed")
+            handshake.reseed(channel, instance, CONF.instant.confirmation_timeout, check)
+            on_domain(_release)
+
+    def _start_held(self, instance: Instance, check: Check) -> None:
+        with self._attempt(instance.uuid, self._spare_disks.find(instance.uuid)):
+            self._spare_disks.drop(instance.uuid)
+            self._confirm(instance, self._held.pop(instance.uuid), check)
+
+    def _drop_held(self, uuid: str) -> None:
+        """Destroy what is left of a spare's paused clone, and give the spare its empty disk back."""
+
+        def stop(domain: Any) -> bool:
+            is_unused = not domain.isActive() or domain_xml.channel(domain.XMLDesc()) is not None
+            if is_unused:
+                power.cut(domain)
+            return is_unused
+
+        try:
+            if self._spare_disks.find(uuid) and self._on_domain(uuid)(stop):
+                offload(self._spare_disks.restore, uuid, self._disk(uuid), self._driver.owner())
+                self._note(uuid, "")
+        except (InstanceNotFound, OSError) as error:
+            LOG.warning("%s: cannot empty the disk of the spare %s: %s", self._host, uuid, error)
+        self.forget(uuid)
+
+    def _give_up(self, instance: Instance, error: Exception) -> str:
+        """Leave a server ready for a normal boot, write the reason to its console log, and return the reason."""
+        self._destroy(instance.uuid)  # This raises if the clone could not be stopped.
+        self.forget(instance.uuid)
+        reason = self._reason(instance, error)
+        self._note(instance.uuid, BOOTED_NOTE + reason)
+        return reason
 
     @contextmanager
-    def _attempt(self, uuid: str) -> Iterator[None]:
+    def _attempt(self, uuid: str, empty_disk: Path | None = None) -> Iterator[None]:
         """Run a template or a clone. If the body fails, destroy the guest and discard everything that it wrote."""
         ownership.passage(self._transfers)
         self._remove_temporary_files(uuid)
         with self._changing:
-            offload(self._templates.keep_empty_disk, uuid, self._disk(uuid))
+            offload(self._templates.keep_empty_disk, uuid, empty_disk or self._disk(uuid))
         try:
             yield
         except BaseException:

@@ -17,7 +17,8 @@ class CannotClone(Exception):
 def check(instance: Instance) -> None:
     """Raise CannotClone if the host, the image or the server's hardware rules out cloning."""
     properties, devices = instance.image_properties, instance.devices
-    if (value := instant.requested_value(instance.metadata, properties)) not in TRUE_WORDS:
+    is_spare = instant.is_spare(instance.metadata)
+    if (value := instant.requested_value(instance.metadata, properties)) not in TRUE_WORDS and not is_spare:
         raise CannotClone(
             f"{instant.SERVER_PROPERTY} and {instant.IMAGE_PROPERTY} accept true or false, not {value!a:.40}"
         )

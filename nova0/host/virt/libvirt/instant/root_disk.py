@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import hashlib
 import os
 import stat
 import struct
@@ -44,6 +45,17 @@ def copy(source: Path, target: Path, owner: Owner | None = None) -> None:
                 raise CannotClone(f"its template wrote more than {MAX_DATA_BYTES >> 20} MiB to the disk")
             file.seek(offset)
             file.write(block)
+
+
+def digest(path: Path) -> str:
+    """Return a digest of an overlay's content, or "" if it has more data than a template's overlay can have."""
+    summed = hashlib.sha256()
+    with ownership.opened(path, 0) as descriptor:
+        for number, (offset, block) in enumerate(_data_blocks(descriptor)):
+            if number * len(_ZERO_BLOCK) > MAX_DATA_BYTES:
+                return ""
+            summed.update(offset.to_bytes(8) + block)
+    return summed.hexdigest()
 
 
 def _data_blocks(descriptor: int) -> Iterator[tuple[int, bytes]]:

@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from nova0.host.virt.clones import templates_directory
-from nova0.host.virt.libvirt.instant import root_disk
+from nova0.host.virt.libvirt.instant import root_disk, spare_disks
 from nova0.system import atomic_file, clock
 
 MEMORY, DISK, STATE = "memory", "disk.qcow2", "state"  # STATE is written last, and marks a complete template.
@@ -58,16 +58,15 @@ class Templates:
     def clean(self, max_count: int, max_idle_s: float) -> None:
         """Delete all but the most recently used templates, and the whole directory if it is then empty."""
         for other in self._root.glob("*"):
-            if other != self._current:
+            if other.name not in (self._current.name, spare_disks.DIRECTORY):
                 shutil.rmtree(other, ignore_errors=True)
         used_at = {path.name: _used_at(path) for path in self._current.glob("*") if path.is_dir()}
         for number, key in enumerate(sorted(used_at, key=used_at.__getitem__, reverse=True)):
             if number >= max_count or time.time() - used_at[key] > max_idle_s:
                 self.discard(key)
-        with suppress(OSError):  # They are not empty.
-            self._current.rmdir()
-        with suppress(OSError):
-            self._root.rmdir()
+        for directory in (self._current, self._root / spare_disks.DIRECTORY, self._root):
+            with suppress(OSError):  # It is not empty.
+                directory.rmdir()
 
     def disk_usage_mb(self) -> int:
         blocks = 0

@@ -1,0 +1,116 @@
+"""Tests how the controller builds, hands out and replaces spares. tests/vm/test_instant_cloud.py uses real guests."""
+
+import base64
+import json
+
+import gevent
+import pytest
+
+from nova0.controller.compute import warm_pool
+from nova0.controller.db.compute_tables import InstanceRow
+from nova0.objects.instant import SERVER_PROPERTY, SPARE
+from tests.operations.client import HOST
+from tests.operations.test_workflows import ended, start
+
+INSTANT = {SERVER_PROPERTY: "true"}
+USER_DATA = base64.b64encode(b"#!/bin/sh\n").decode()
+
+
+@pytest.fixture(autouse=True)
+def _short_delay(monkeypatch):
+    monkeypatch.setattr(warm_pool, "REFILL_DELAY_S", 0.01)
+
+
+def add_spare(world, **more):
+    asked = world.create(name="spare", metadata={SERVER_PROPERTY: SPARE}, **more)
+    assert asked.status == 202, asked
+    assert world.rested(asked.server)["status"] == "SHUTOFF"
+    return asked.server
+
+
+def spares(world):
+    world.wait_idle()
+    query = "SELECT uuid FROM instance WHERE name = 'spare' AND vm_state = 'stopped' AND deleted_at IS NULL"
+    return [uuid for (uuid,) in world.sql(query)]
+
+
+def new_group(world, name):
+    answer = world.request("POST", "/network/v2.0/security-groups", {"security_group": {"name": name}})
+    return answer.json()["security_group"]["id"]
+
+
+@pytest.mark.postgresql
+def test_a_request_takes_a_spare_and_the_pool_gets_a_replacement(world):
+    spare = add_spare(world)
+    before = world.show(spare)
+    assert world.guests(before[HOST])[spare]["boots"] == 0
+    server = world.boot(name="Web 1", metadata=INSTANT | {"a": "b"}, user_data=USER_DATA, tags=["t"], description="d")
+    shown = world.show(server)
+    assert server == spare and shown["addresses"].keys() == before["addresses"].keys()
+    assert [shown[name] for name in ("name", "tags", "description")] == ["Web 1", ["t"], "d"]
+    known = world.machines[shown[HOST]].guests.records.get(server).instance
+    assert (known.hostname, known.user_data, known.metadata) == ("web-1", USER_DATA, INSTANT | {"a": "b"})
+    [replacement] = map(world.show, spares(world))
+    assert (replacement["metadata"], replacement["tags"]) == ({SERVER_PROPERTY: SPARE}, [])
+    assert replacement["OS-EXT-SRV-ATTR:user_data"] is replacement["description"] is None
+
+
+@pytest.mark.postgresql
+def test_concurrent_requests_never_get_the_same_spare(world):
+    pool = {add_spare(world), add_spare(world)}
+    requests = [gevent.spawn(world.create, metadata=INSTANT) for _ in range(4)]
+    servers = {one.get().server for one in requests}
+    assert len(servers) == 4 and pool < servers
+    assert {world.rested(one)["status"] for one in servers} == {"ACTIVE"}
+    assert len(spares(world)) == 2
+
+
+def test_a_request_that_differs_from_the_spare_leaves_it_alone(world):
+    spare, group = add_spare(world, host="lab1"), new_group(world, "other")
+    for difference in (
+        {"metadata": {}},
+        {"flavorRef": world.flavors[1]},
+        {"networks": "none"},
+        {"host": "lab2"},
+        {"security_groups": [{"name": group}]},
+        {"config_drive": True},
+        {"min_count": 2, "max_count": 2},
+    ):
+        server = world.boot(**{"metadata": INSTANT, "host": "lab1"} | difference)
+        assert server != spare and spares(world) == [spare], difference
+        world.history.clear()  # The checker expects one server for each request.
+        world.do(server, "forceDelete")
+    [port] = world.request("GET", f"/network/v2.0/ports?device_id={spare}").json()["ports"]
+    assert world.request("PUT", f"/network/v2.0/ports/{port['id']}", {"port": {"security_groups": [group]}}).ok
+    assert world.boot(metadata=INSTANT, host="lab1") != spare
+    assert world.boot(metadata=INSTANT, host="lab1", security_groups=[{"name": group}]) == spare
+
+
+def test_a_spare_of_another_project_is_not_taken(world):
+    spare = add_spare(world, networks="none")
+    read, own, other = world.store.read, world.show(spare)["tenant_id"], "0" * 32
+    spec = read(lambda: InstanceRow.known("uuid", spare).spec)
+    assert read(lambda: warm_pool.find(other, spec, INSTANT)) is None
+    assert read(lambda: warm_pool.find(own, spec, INSTANT)).uuid == spare
+
+
+@pytest.mark.parametrize(
+    ("setting", "named"),
+    [({"user_data": USER_DATA}, "user data"), ({"config_drive": True}, "a config drive")],
+)
+def test_a_spare_with_a_setting_that_it_cannot_use_is_refused(world, setting, named):
+    asked = world.create(metadata={SERVER_PROPERTY: SPARE}, **setting)
+    assert asked.status == 400 and named in json.dumps(asked.body)
+
+
+def test_a_spare_cannot_be_started_and_a_server_cannot_become_a_spare(world):
+    asked = world.act(add_spare(world), "os-start")
+    assert asked.status == 409 and "warm pool" in json.dumps(asked.body)
+    answer = world.request("POST", f"/v2.1/servers/{world.boot()}/metadata", {"metadata": {SERVER_PROPERTY: SPARE}})
+    assert answer.status_code == 400 and "only when a server is created" in answer.text
+
+
+def test_a_drain_deletes_the_spares_of_its_host(world):
+    spare = add_spare(world, host="lab1")
+    assert ended(world, start(world, "drain", {"host": "lab1"}))["status"] == "done"
+    assert world.rested(spare)["status"] == "gone"
