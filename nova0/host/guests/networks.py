@@ -14,6 +14,7 @@ import gevent
 from gevent import socket
 from gevent.event import Event
 from gevent.lock import RLock
+from msgspec.structs import replace
 
 from nova0.host.metadata.server import MetadataServer
 from nova0.host.network.network_driver import NetworkDriver
@@ -69,6 +70,13 @@ def fetch_routers(conductor: ConductorAPI) -> list[RouterView]:
         after = page.after
 
 
+def _with_ports(view: NetworkView, ports: dict[str, Port]) -> NetworkView:
+    """Add the ports that were plugged while a view was being fetched. The view would otherwise unplug them."""
+    listed = {port.id for port in view.ports} if ports else set()
+    missing = [port for port in ports.values() if port.network_id == view.id and port.id not in listed]
+    return replace(view, ports=(*view.ports, *missing)) if missing else view
+
+
 class Networks:
     """`fetch` and `fetch_routers` ask the controller for the whole desired state; `in_use` tells the networks that
     instances here need, whatever an older answer of the store says; `metadata` is None where no devices exist.
@@ -94,6 +102,7 @@ class Networks:
         self._elector: gevent.Greenlet | None = None
         self.host, self.driver, self._fetch, self._in_use, self.metadata = host, driver, fetch, in_use, metadata
         self._lock = RLock()  # the driver sees one request at a time
+        self._plugged_since: dict[object, dict[str, Port]] = {}  # Each running refresh notes the new ports, by ID.
         self._asked, self._views_wanted = Event(), False
         self._members: Callable[[], frozenset[str]] | None = None  # for the driver
         self._members_changed = Event()
@@ -168,6 +177,8 @@ class Networks:
                     raise
         with self._lock, self._disk(f"plug {port.tap}"):
             self.driver.plug(port, veth=veth)
+            for plugged in self._plugged_since.values():
+                plugged[port.id] = port
 
     def redirect(self, port: Port, tunnel_address: str | None) -> None:
         """See NetworkDriver.redirect. Where that fails its frames find their way with the next view."""
@@ -178,6 +189,8 @@ class Networks:
 
     def unplug(self, port_id: str) -> None:
         with self._lock, self._disk(f"unplug port {port_id}"):
+            for plugged in self._plugged_since.values():
+                plugged.pop(port_id, None)
             self.driver.unplug(port_id)
 
     def forget_unused(self, network_ids: set[str]) -> None:
@@ -199,6 +212,13 @@ class Networks:
     def refresh(self) -> None:
         """Fetch the desired state and make it so. Raises the mesh's errors when the controller does not
         answer (nothing is changed then), NetworkError after trying all when some network failed."""
+        key = object()
+        try:
+            self._refresh(self._plugged_since.setdefault(key, {}))
+        finally:
+            del self._plugged_since[key]
+
+    def _refresh(self, plugged_since: dict[str, Port]) -> None:
         failed, before = self._report_leases(), self.driver.carried()
         views, routers = self._fetch(), self._fetch_routers()
         try:
@@ -207,7 +227,8 @@ class Networks:
             failed.append(error.message)
         for view in views:
             try:
-                self._apply(view, before.get(view.id, 0))
+                with self._lock:
+                    self._apply(_with_ports(view, plugged_since), before.get(view.id, 0))
             except NetworkError as error:
                 failed.append(error.message)
             except Exception as error:  # one network never keeps the others waiting
