@@ -277,6 +277,12 @@ def test_a_short_read_that_takes_too_long_moves_off_the_event_loop(store, monkey
     store.write(lambda: FactRow.put(name="n", value=1))
     assert store.read_short(lambda: (FactRow.known("name", "n").value, get_native_id())) == (1, get_native_id())
 
+    monkeypatch.setattr(sqlite, "MAX_INLINE_S", -1.0)
+    monkeypatch.setattr(sqlite, "INLINE_PAUSE_S", 3600.0)
+    store.read_short(count)
+    monkeypatch.setattr(sqlite, "MAX_INLINE_S", 60.0)
+    assert store.read_short(get_native_id) != get_native_id(), "all short reads use the thread during the pause"
+
 
 def test_a_shared_result_does_not_outlive_its_snapshot_or_a_write(store):
     def value():
