@@ -161,11 +161,13 @@ def test_killed_on_its_way_back_it_leaves_nothing(cloud, monkeypatch, point):
 
 
 def test_what_waits_holds_nothing_and_ends_in_time(cloud):
-    uuid = begin(cloud, timeout_s=0.5)
-    wait_for_state(cloud, uuid, "waiting")
+    uuid = begin(cloud, timeout_s=3600)
+    deadline = wait_for_state(cloud, uuid, "waiting").not_before
     other = begin(cloud, breaks=True)
     wait_for_state(cloud, other, "failed")
+    assert row(cloud, uuid).state == "waiting"
     world.update({"room", "copy"})
+    cloud.store.write(lambda: OperationRow.change({"uuid": uuid}, not_before=deadline - 3600))  # An hour passes.
     found = wait_for_state(cloud, uuid, "failed")
     assert (found.error, world) == ("nobody confirmed it", set())
     assert confirm(cloud) == 0
