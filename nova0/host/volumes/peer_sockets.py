@@ -11,6 +11,7 @@ import _socket
 import contextlib
 import ctypes
 import errno
+import math
 import os
 import posix
 import socket
@@ -35,15 +36,16 @@ def check(pid: int, pidfd: int) -> bool:
 
     Raises OSError if the sockets are not accessible, for example without CAP_SYS_PTRACE."""
     is_connected = False
+    keepalive_s = math.ceil(PROBE_INTERVAL_S)  # The socket options take whole seconds.
     for connection in _stream_sockets(pid, pidfd):
         if connection.family == socket.AF_UNIX:
             with contextlib.suppress(OSError):  # Only the client's end of a connection has a named peer.
                 is_connected |= bool(connection.getpeername())
             continue
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, PROBE_INTERVAL_S)
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, keepalive_s)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, MAX_PROBES)
-        if connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) != PROBE_INTERVAL_S:
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, PROBE_INTERVAL_S)
+        if connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) != keepalive_s:
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, keepalive_s)
         info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
         state, retransmits, probes, silence_ms = _TCP_INFO.unpack(info)
         if state != _ESTABLISHED:
