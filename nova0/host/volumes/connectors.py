@@ -103,7 +103,11 @@ class Connectors:
             if len(os.fsencode(path)) > MOST_SOCKET_PATH:
                 raise VolumeError(f"{path} is too long for a socket: set a shorter state_path")
             digest = "c" + hashlib.sha256(msgspec.json.encode(connection)).hexdigest()[:24]
-            if attachment_id in self.outdated or digest not in self._serves(attachment_id):
+            try:
+                is_current = attachment_id not in self.outdated and digest in self._serves(attachment_id)
+            except ConnectionRefusedError:  # A process that is exiting has closed its monitor, but still has its PID.
+                is_current = False
+            if not is_current:
                 self._stop(attachment_id)
                 try:
                     self._start(attachment_id, connection, digest, multiattach)

@@ -111,6 +111,16 @@ def test_a_journal_is_not_replayed_over_the_writes_of_a_successor(lab, attached,
     does(lab.connect(connection, attachment_id), "read -P 2 0 4k")
 
 
+def test_a_connector_that_is_exiting_is_replaced(lab, attached, monkeypatch):
+    def refuse(within_s):
+        raise ConnectionRefusedError  # A killed process closes its sockets before it is reported as ended.
+
+    before, attachment_id = lab.daemons(RELAY), attached.socket.name
+    monkeypatch.setattr(lab.machines["lab1"].connectors._daemons[attachment_id], "export_ids", refuse)
+    does(lab.connect(attached.connection, attachment_id), "write -P 1 0 4k")
+    assert set(lab.daemons(RELAY)).isdisjoint(before)
+
+
 def test_a_write_that_does_not_fit_into_the_journal_is_flushed_first(lab, attached):
     attached.guest.write(1, 0, 4 * KIB)
     attached.guest.write(2, 0, 2048 * KIB)
