@@ -110,6 +110,18 @@ def test_a_spare_cannot_be_started_and_a_server_cannot_become_a_spare(world):
     assert answer.status_code == 400 and "only when a server is created" in answer.text
 
 
+def test_a_request_needs_quota_for_the_replacement_of_its_spare(world):
+    spare = add_spare(world)
+    path = f"/v2.1/os-quota-sets/{world.show(spare)['tenant_id']}"
+    limit = world.request("GET", path).json()["quota_set"]["instances"]
+    assert world.request("PUT", path, {"quota_set": {"instances": 1}}).ok
+    try:
+        assert world.create(metadata=INSTANT).status == 403
+    finally:
+        assert world.request("PUT", path, {"quota_set": {"instances": limit}}).ok
+    assert world.boot(metadata=INSTANT) == spare
+
+
 def test_a_drain_deletes_the_spares_of_its_host(world):
     spare = add_spare(world, host="lab1")
     assert ended(world, start(world, "drain", {"host": "lab1"}))["status"] == "done"

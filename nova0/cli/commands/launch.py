@@ -100,19 +100,13 @@ def run(args: argparse.Namespace) -> int:
         progress.end()
         instant.warn_of_image(args.name, args.instant or args.spare, image)
         server = cloud.get("compute", f"/servers/{server_id}")["server"]
-    elif args.spare:
-        try:
-            server = launching.built(cloud, server_id, progress, args.timeout, "SHUTOFF")
-        except KeyboardInterrupt:
-            progress.end()
-            raise launching.interrupted(cloud, args.name) from None
-        finally:
-            progress.end()
-        is_clone = instant.report(cloud, server, image)
     else:
         try:
             deadline = time.monotonic() + args.timeout
-            server = launching.follow(cloud, server_id, image, progress, args.timeout)
+            if args.spare:
+                server = launching.built(cloud, server_id, progress, args.timeout, "SHUTOFF")
+            else:
+                server = launching.follow(cloud, server_id, image, progress, args.timeout)
             if args.wait and image.get("disk_format") != "iso" and not servers.is_pretended(cloud, server_id):
                 progress.stage("configuring")
                 left_s = deadline - time.monotonic()
