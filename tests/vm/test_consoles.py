@@ -7,11 +7,11 @@ import os
 import signal
 import socket
 import subprocess
-from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
 
+from tests.descriptors import open_files
 from tests.viewers import Reader, Viewer, read_png
 from tests.vm.test_three_hosts import NOVA0, Lab
 from tests.waiting import wait_until
@@ -47,7 +47,7 @@ def shown(process: subprocess.Popen) -> Reader:
 
 def of_guests(pid: int) -> list[str]:
     """The terminals that a process holds."""
-    return [name for one in Path(f"/proc/{pid}/fd").iterdir() if "/dev/pts/" in (name := os.path.realpath(one))]
+    return [name for name in open_files(pid) if "/dev/pts/" in name]
 
 
 def log_in_and_type(lab: Lab, viewer: Viewer, size: tuple[int, int]) -> None:

@@ -17,6 +17,7 @@ import pytest
 import yaml
 
 from nova0.cli.main import main
+from tests.descriptors import open_files
 from tests.waiting import wait_until
 
 UP = [sys.executable, "-m", "nova0.cli.main", "up", "--fake", "--ephemeral", "--port", "0"]
@@ -59,7 +60,7 @@ def is_gone(facts: dict[str, Any]) -> bool:
 
 def bound(pid: int) -> set[tuple[str, int]]:
     """Local address (as the kernel writes it) and port of each of its TCP and UDP sockets."""
-    ours = {os.path.realpath(link).rpartition("[")[2].rstrip("]") for link in Path(f"/proc/{pid}/fd").iterdir()}
+    ours = {name.rpartition("[")[2].rstrip("]") for name in open_files(pid)}
     rows = [row.split() for table in Path("/proc/net").glob("[tu][cd]p*") for row in table.read_text().splitlines()[1:]]
     return {(row[1][:-5], int(row[1][-4:], 16)) for row in rows if row[9] in ours}
 

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from nova0.host.volumes import removal
 from nova0.objects.volume import Connection, Export, RbdTarget, Volume, target_of
 from nova0.rpcapi.volume import VolumeAPI
+from tests.descriptors import open_files
 from tests.unit.host.lab import Lab
 from tests.waiting import wait_until
 
@@ -116,8 +117,8 @@ class StorageLab(Lab):
                 command = (process / "cmdline").read_text()
                 if "from nova0.host.volumes.relay.main import main; main()\0" in command:
                     command = "qemu-storage-daemon endpoint=client"
-                files = (process / "fd").iterdir() if command.startswith("qemu-storage") and kind in command else ()
-                if any(os.readlink(one).startswith(f"{self.directory}/") for one in files):
+                files = open_files(process.name) if command.startswith("qemu-storage") and kind in command else ()
+                if any(one.startswith(f"{self.directory}/") for one in files):
                     found.append(int(process.name))
         return found
 
