@@ -10,6 +10,7 @@ from gevent.event import Event
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.network_tables import PortRow
 from nova0.host.virt.fake import FAIL_KEY
+from nova0.objects.instant import SERVER_PROPERTY, SPARE
 from tests.waiting import wait_until
 
 
@@ -176,3 +177,12 @@ def test_a_build_that_fails_everywhere_ends_in_error_in_one_site(tree):
     holders = [name for name in ("east", "west") if (row := tree.row(name, id)) and row.deleted_at is None]
     assert len(holders) == 1 and "Cell east" in tree.show(id)["fault"]["message"]
     delete(tree, id, tree.top.demo)
+
+
+def test_only_a_request_for_the_local_site_takes_a_spare(tree):
+    instant = {"networks": "none", "metadata": {SERVER_PROPERTY: "true"}}
+    spare = tree.boot("nova", status="SHUTOFF", networks="none", metadata={SERVER_PROPERTY: SPARE})
+    assert spare not in (tree.boot(**instant), tree.boot("east", **instant))
+    assert tree.boot("nova", **instant) == spare
+    refused = tree.request(networks="none", metadata={SERVER_PROPERTY: SPARE})
+    assert refused.status_code == 400 and "placement in a cell" in refused.text

@@ -2,6 +2,7 @@
 
 import base64
 import datetime
+import json
 import subprocess
 import uuid
 from unittest import mock
@@ -12,6 +13,7 @@ import requests
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
+from nova0.objects.instant import IMAGE_PROPERTY, SERVER_PROPERTY, SPARE
 from nova0.objects.metadata import ec2_image_id
 from nova0.objects.network.topology import NO_DNS
 from nova0.processes import api_ports
@@ -100,6 +102,25 @@ def test_both_apis_see_the_same_resources(account):
     assert (
         account.openstack.get("network", "/security-groups", id=group["security_group"]["id"])["security_groups"] == []
     )
+
+
+def test_an_instance_does_not_take_a_spare_of_the_warm_pool(account):
+    openstack, bucket = account.openstack, account.bucket()
+    account.s3.put_object(Bucket=bucket, Key="disk.raw", Body=b"disk" * 2**18)
+    ami = account.ec2.register_image(Name="instant", ImageLocation=f"{bucket}/disk.raw")["ImageId"]
+    [image] = wait_until(lambda: openstack.get("image", "/images", name="instant", status="active")["images"])
+    patch = json.dumps([{"op": "add", "path": f"/{IMAGE_PROPERTY}", "value": "true"}])
+    headers = {"Content-Type": "application/openstack-images-v2.1-json-patch"}
+    openstack.ask("PATCH", "image", f"/images/{image['id']}", data=patch, headers=headers)
+    account.run(ImageId=ami, InstanceType="m1.tiny")
+    [port] = wait_until(lambda: openstack.get("network", "/ports", device_owner="compute:nova")["ports"])
+    server = {"name": "web", "imageRef": image["id"], "flavorRef": "1", "networks": [{"uuid": port["network_id"]}]}
+    server["security_groups"] = [{"name": id} for id in port["security_groups"]]
+
+    spare = openstack.post("compute", "/servers", {"server": server | {"metadata": {SERVER_PROPERTY: SPARE}}})["server"]
+    wait_until(lambda: openstack.get("compute", f"/servers/{spare['id']}")["server"]["status"] == "SHUTOFF")
+    account.run(ImageId=ami, InstanceType="m1.tiny")
+    assert openstack.post("compute", "/servers", {"server": server})["server"]["id"] == spare["id"]
 
 
 def test_filters_pages_and_tags(account):
