@@ -179,10 +179,15 @@ def test_a_build_that_fails_everywhere_ends_in_error_in_one_site(tree):
     delete(tree, id, tree.top.demo)
 
 
-def test_only_a_request_for_the_local_site_takes_a_spare(tree):
-    instant = {"networks": "none", "metadata": {SERVER_PROPERTY: "true"}}
-    spare = tree.boot("nova", status="SHUTOFF", networks="none", metadata={SERVER_PROPERTY: SPARE})
-    assert spare not in (tree.boot(**instant), tree.boot("east", **instant))
-    assert tree.boot("nova", **instant) == spare
-    refused = tree.request(networks="none", metadata={SERVER_PROPERTY: SPARE})
-    assert refused.status_code == 400 and "placement in a cell" in refused.text
+def test_a_request_that_may_go_to_a_cell_does_not_take_a_spare(tmp_path):
+    spare = {"networks": "none", "metadata": {SERVER_PROPERTY: SPARE}}
+    instant = spare | {"metadata": {SERVER_PROPERTY: "true"}}
+    with tree_of(tmp_path) as tree:
+        tree.add_host("top")
+        first, second = (tree.boot(status="SHUTOFF", **spare) for _ in range(2))
+        assert tree.boot(**instant) == first
+        tree.add_cloud("east")
+        tree.link("east")
+        assert tree.boot(**instant) != second
+        refused = tree.request(**spare)
+        assert refused.status_code == 400 and "placement in a cell" in refused.text
