@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import logging
 import math
+import re
 import time
 import uuid
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import cache, lru_cache
 from typing import Any, ClassVar, Self, cast
 
@@ -19,6 +20,14 @@ from nova0.controller.db.store import changes_wanted
 from nova0.system import plugins
 
 LOG = logging.getLogger(__name__)
+_NON_FINITE_FLOAT = re.compile(rb"\xcb[\x7f\xff][\xf0-\xff]")  # This starts a float 64 with all exponent bits set.
+_STORED_AS_IS: dict[type, type] = {
+    peewee.BooleanField: bool,
+    peewee.CharField: str,
+    peewee.FloatField: float,
+    peewee.IntegerField: int,
+    peewee.TextField: str,
+}
 
 
 class _TableDatabase(CurrentConnection):
@@ -101,20 +110,20 @@ class Table(peewee.Model):
     @classmethod
     def create(cls, **columns: Any) -> Self:
         """Insert a row and return it, as peewee's own does. Written out for the same reason as `one`."""
-        row: Any = cls(**columns)
-        meta, values = row._meta, row.__data__
-        numbered = meta.auto_increment and row._pk is None
+        row = cls.__new__(cls)
+        meta: Any = cls._meta  # type: ignore[attr-defined]
+        constants, factories = _defaults(cls)
+        values = constants | {name: make() for name, make in factories if name not in columns} | columns
+        row.__dict__ = {"__data__": values, "_dirty": set(), "__rel__": {}}
+        numbered = meta.auto_increment and values.get(meta.primary_key.name) is None
         if numbered:
             values.pop(meta.primary_key.name, None)
-        returning = numbered and meta.database.returning_clause
+        returning = numbered and DATABASE.returning_clause
         written = _insert(cls, tuple(values)) + (f' RETURNING "{meta.primary_key.column_name}"' if returning else "")
-        done = cls.write(
-            written, [meta.fields[name].db_value(value) for name, value in values.items()], returning=returning
-        )
+        done = cls.write(written, _db_values(cls, values.items()), returning=returning)
         if numbered:
-            row._pk = done.fetchone()[0] if returning else done.lastrowid
-        row._dirty.clear()
-        return cast(Self, row)
+            values[meta.primary_key.name] = done.fetchone()[0] if returning else done.lastrowid
+        return row
 
     @classmethod
     def put(cls, **columns: Any) -> None:
@@ -128,10 +137,9 @@ class Table(peewee.Model):
     def change(cls, where: dict[str, Any], **columns: Any) -> int:
         """Set columns of the rows in which all of `where` are as given (None: NULL). How many there were.
         Written out for the same reason as `one`."""
-        meta = cls._meta  # type: ignore[attr-defined]
         nulls = tuple(name for name, value in where.items() if value is None)
         known = {name: value for name, value in where.items() if value is not None}
-        values = [meta.fields[name].db_value(value) for name, value in (*columns.items(), *known.items())]
+        values = _db_values(cls, (*columns.items(), *known.items()))
         return cls.write(_update(cls, tuple(columns), tuple(known), nulls), values, updated=columns).rowcount
 
     @classmethod
@@ -141,6 +149,29 @@ class Table(peewee.Model):
         if found is None:
             raise cls.DoesNotExist(f"{cls.__name__}: no {column} {value}")  # type: ignore[attr-defined]
         return found
+
+
+@cache
+def _defaults(table: type[Table]) -> tuple[dict[str, Any], list[tuple[str, Callable[[], Any]]]]:
+    """Return the constant default values of a table's fields, and the functions that create the other ones."""
+    defaults = {field.name: value for field, value in table._meta.defaults.items()}  # type: ignore[attr-defined]
+    constants = {name: value for name, value in defaults.items() if not callable(value)}
+    return constants, [(name, value) for name, value in defaults.items() if callable(value)]
+
+
+def _db_values(table: type[Table], columns: Iterable[tuple[str, Any]]) -> list[Any]:
+    """Convert values for the database. Most already have their column's type, and skip peewee's conversion."""
+    fields, plain = table._meta.fields, _plain_types(table)  # type: ignore[attr-defined]
+    return [
+        value if value is None or type(value) is plain[name] else fields[name].db_value(value)
+        for name, value in columns
+    ]
+
+
+@cache
+def _plain_types(table: type[Table]) -> dict[str, type | None]:
+    fields = table._meta.fields  # type: ignore[attr-defined]
+    return {name: _STORED_AS_IS.get(type(field)) for name, field in fields.items()}
 
 
 @lru_cache(512)
@@ -188,7 +219,7 @@ class JsonField(peewee.TextField):
         if value is None:
             return None
         text = msgspec.json.encode(value)
-        if b"null" in text and not finite(value):
+        if b"null" in text and _may_be_non_finite(value) and not finite(value):
             raise ValueError(f"{self.name}: the value contains a number that is not finite")
         return text.decode()
 
@@ -243,6 +274,14 @@ class Unreadable(dict[str, Any]):
     the row it belongs to is refused and no other."""
 
     def __bool__(self) -> bool:
+        return True
+
+
+def _may_be_non_finite(value: Any) -> bool:
+    """Search the value's MessagePack form, which is much faster than `finite`. Other data can match by chance."""
+    try:
+        return _NON_FINITE_FLOAT.search(msgspec.msgpack.encode(value)) is not None
+    except OverflowError:  # MessagePack has no integers of more than 64 bits.
         return True
 
 

@@ -64,6 +64,16 @@ os.kill(os.getpid(), signal.SIGKILL)
     assert found == acknowledged
 
 
+@pytest.mark.parametrize("number", ["nan", "-nan", "inf", "-inf"])
+def test_a_number_that_json_lacks_is_refused(store, number):
+    for beside in (None, 2**70):
+        payload = {"beside": beside, "nested": [{"value": float(number)}]}
+        with pytest.raises(ValueError, match="not finite"):
+            store.write(lambda payload=payload: OutboxRow.create(event_type="e", payload=payload))
+    lookalike = {"none": None, "number": 0xCB7FF000}  # Its MessagePack form contains the start of an infinity.
+    assert store.write(lambda: OutboxRow.create(event_type="e", payload=lookalike)).payload == lookalike
+
+
 def schema(database):
     """table -> its columns and indexes."""
     found = {}
