@@ -23,6 +23,7 @@ class Action:
     call: str
     is_read: bool
     parameters: dict[str, inspect.Parameter]  # The key is the name in lowercase without underscores.
+    required: list[str]
     members: dict[str, list[str]]
     fixed: dict[str, Any]
     prepare: Callable[[Item], Item] | None
@@ -39,9 +40,9 @@ class Action:
                 arguments[parameter.name] = value
             elif name != "ClientToken":
                 self._check_unused(name, value)
-        for parameter in self.parameters.values():
-            if parameter.default is parameter.empty and arguments.get(parameter.name) in (None, "", b"", []):
-                raise missing(parameter.name.title().replace("_", ""))
+        for name in self.required:
+            if arguments.get(name) in (None, "", b"", []):
+                raise missing(name.title().replace("_", ""))
         return arguments
 
     def _check_members(self, path: str, value: Any) -> None:
@@ -86,6 +87,7 @@ def action(
             call=call or (DESCRIBE if is_read else MODIFY),
             is_read=is_read,
             parameters={one.name.replace("_", ""): one for one in parameters},
+            required=[one.name for one in parameters if one.default is one.empty],
             members={path: names.split() for path, names in (members or {}).items()},
             fixed=fixed or {},
             prepare=prepare,

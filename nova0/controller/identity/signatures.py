@@ -11,6 +11,7 @@ import hashlib
 import hmac
 import re
 import time
+from functools import lru_cache
 from urllib.parse import quote
 
 import msgspec
@@ -98,10 +99,15 @@ def _v4(request: Signed, secret: str) -> str:
 
 def sign_v4(secret: str, scope: str, text: str) -> str:
     """`scope`: day/region/service/aws4_request."""
+    return hmac.digest(_signing_key(secret, scope), text.encode(), "sha256").hex()
+
+
+@lru_cache(64)
+def _signing_key(secret: str, scope: str) -> bytes:
     key = f"AWS4{secret}".encode()
-    for part in (*scope.split("/", 3), text):
+    for part in scope.split("/", 3):
         key = hmac.digest(key, part.encode(), "sha256")
-    return key.hex()
+    return key
 
 
 def sign_v2(secret: str, text: str, digest: str) -> str:

@@ -103,6 +103,8 @@ class Message:
 
 def decode_form(text: str) -> list[tuple[str, str]]:
     """Decode a query string or a form, and keep its empty values."""
+    if not text:
+        return []
     try:
         pairs = parse_qsl(text, keep_blank_values=True, max_num_fields=MAX_FIELDS, errors="strict")
     except ValueError:

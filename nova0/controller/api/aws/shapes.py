@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import base64
 import re
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -90,30 +89,25 @@ def render(action: str, result: dict[str, Any]) -> str:
     """Return the XML elements of a result. An action without an output shape returns true, as on AWS."""
     if (shape := _MODEL["actions"][action][1]) is None:
         return "<return>true</return>"
-    parts: list[str] = []
-    _render(shape, result, parts.append)
-    return _NOT_IN_XML.sub("?", "".join(parts))
+    xml = _render(shape, result)
+    return xml if xml.isprintable() else _NOT_IN_XML.sub("?", xml)
 
 
-def _render(shape: Any, value: Any, write: Callable[[str], None]) -> None:
+def _render(shape: Any, value: Any) -> str:
     if type(shape) is list:
-        for item in value:
-            write(f"<{shape[0]}>")
-            _render(shape[1], item, write)
-            write(f"</{shape[0]}>")
-    elif shape in _OUTPUTS:
-        members = _OUTPUTS[shape]
-        for name, member in value.items():
-            if member is not None:
-                tag, inner = members[name]
-                if inner == "string":
-                    write(f"<{tag}>{_text(member)}</{tag}>")
-                else:
-                    write(f"<{tag}>")
-                    _render(inner, member, write)
-                    write(f"</{tag}>")
-    else:
-        write(("true" if value else "false") if shape == "boolean" else _text(value))
+        return "".join([f"<{shape[0]}>{_render(shape[1], item)}</{shape[0]}>" for item in value])
+    if (members := _OUTPUTS.get(shape)) is None:
+        return _text(value)
+    xml = ""
+    for name, member in value.items():
+        if member is not None:
+            tag, inner = members[name]
+            if inner == "boolean":
+                member = "true" if member else "false"
+            elif type(member) is not str or "&" in member or "<" in member or ">" in member:
+                member = _render(inner, member)
+            xml += f"<{tag}>{member}</{tag}>"
+    return xml
 
 
 def _text(value: Any) -> str:

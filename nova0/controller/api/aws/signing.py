@@ -10,7 +10,7 @@ import hmac
 import re
 import time
 from collections.abc import Callable
-from datetime import UTC, datetime
+from datetime import datetime
 from email.utils import parsedate_to_datetime
 from typing import NamedTuple
 from urllib.parse import quote
@@ -22,6 +22,7 @@ from nova0.controller.numbers import whole
 
 V4 = "AWS4-HMAC-SHA256"
 MAX_EXPIRES_S = 7 * 86_400
+_MOMENT = re.compile("[0-9]{8}T[0-9]{6}Z")
 _BLANKS = re.compile("[ \t]+")
 # Version 2 signs these query parameters of an S3 request, and those that begin with "response-".
 _SUBRESOURCES = frozenset(
@@ -87,8 +88,8 @@ def verify_v4(message: Message, payload_hash: str) -> Signature:
             fields["Date"] = headers.get("x-amz-date") or f"{parsedate_to_datetime(headers['date']):%Y%m%dT%H%M%SZ}"
         access, day, region, service, _ = fields["Credential"].rsplit("/", 4)
         names, moment, given = fields["SignedHeaders"].split(";"), fields["Date"], fields["Signature"]
-        signed_at = datetime.strptime(moment, "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC).timestamp()
-        if "host" not in names or len(set(names)) < len(names) or day != moment[:8]:
+        signed_at = datetime.fromisoformat(moment).timestamp() if _MOMENT.fullmatch(moment) else None
+        if signed_at is None or "host" not in names or len(set(names)) < len(names) or day != moment[:8]:
             raise ValueError
     except (KeyError, ValueError):
         raise AwsError("AuthorizationHeaderMalformed", "The signature's fields are incomplete or invalid.") from None

@@ -79,7 +79,8 @@ class _Handler(WSGIHandler):
             LOG.debug("%s: %s", self.client_address, error)
 
     def read_requestline(self) -> str:
-        gevent.sleep(0)  # requests sent in one go are answered in turn with those of others
+        if self.requestline is not None:  # Pipelined requests take turns with those of other connections.
+            gevent.sleep(0)
         with (
             self.connection.waiting(between_requests=True),
             gevent.Timeout(IDLE_S, TimeoutError("timed out waiting for a request")),
