@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from functools import partial
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_interface, ip_network
+from itertools import chain, filterfalse
 from socket import AF_INET, AF_INET6, inet_pton
 
 import peewee
 
 from nova0.controller import errors
+from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, SubnetRow
 from nova0.controller.db.sql.connection import DATABASE
 
@@ -113,14 +116,20 @@ def check_pools(cidr: Range, gateway: str | None, pools: list[Pool]) -> None:
 
 
 def used(subnet: SubnetRow) -> set[int]:
-    found = DATABASE.rows("SELECT ip_address FROM fixed_address WHERE subnet_id = ?", (subnet.id,))
-    family = AF_INET if subnet.ip_version == 4 else AF_INET6
-    return {int.from_bytes(inet_pton(family, address)) for (address,) in found}  # there may be ten thousand
+    """Return the subnet's addresses that are in use. They are read as one string, because there may be thousands."""
+    query = f"SELECT {DATABASE.string_agg}(ip_address, ' ') FROM fixed_address WHERE subnet_id = ?"  # noqa: S608
+    [(found,)] = DATABASE.rows(query, (subnet.id,))
+    return set(_numbers(subnet, (found or "").split()))
+
+
+def _numbers(subnet: SubnetRow, addresses: Iterable[str]) -> Iterator[int]:
+    return map(int.from_bytes, map(partial(inet_pton, AF_INET if subnet.ip_version == 4 else AF_INET6), addresses))
 
 
 def _ranges(subnet: SubnetRow) -> Iterator[tuple[int, int]]:
     for pool in subnet.allocation_pools:
-        yield int(ip_address(pool["start"])), int(ip_address(pool["end"]))
+        low, high = _numbers(subnet, (pool["start"], pool["end"]))
+        yield low, high
 
 
 def pool_size(subnet: SubnetRow) -> int:
@@ -139,12 +148,19 @@ def free_count(subnet: SubnetRow) -> int:
     return sum(high - low + 1 - sum(1 for one in taken if low <= one <= high) for low, high in _ranges(subnet))
 
 
+def has_free(subnets: list[SubnetRow], count: int) -> bool:
+    """Return whether the pools of these subnets have `count` free addresses in total."""
+    query = f"SELECT count(*) FROM fixed_address WHERE subnet_id IN {placeholders(len(subnets))}"  # noqa: S608
+    [(taken,)] = DATABASE.rows(query, [one.id for one in subnets])  # This includes addresses outside the pools.
+    return sum(map(pool_size, subnets)) - taken >= count or sum(map(free_count, subnets)) >= count
+
+
 def lowest_free(subnet: SubnetRow, known: Used) -> str | None:
     """Of its pools; it looks at one more than are taken, however large they are."""
     if subnet.id not in known:
         known[subnet.id] = used(subnet)
-    taken = known[subnet.id]
-    found = next((one for low, high in _ranges(subnet) for one in range(low, high + 1) if one not in taken), None)
+    pools = chain.from_iterable(range(low, high + 1) for low, high in _ranges(subnet))
+    found = next(filterfalse(known[subnet.id].__contains__, pools), None)
     return None if found is None else _text(found, subnet.ip_version)
 
 
@@ -191,7 +207,7 @@ def take(subnet: SubnetRow, port_id: str, wanted: str | None = None, known: Used
             f"IP address {wanted} already allocated in subnet {subnet.id}", "IpAddressAlreadyAllocated"
         ) from None
     if subnet.id in known:
-        known[subnet.id].add(int(ip_address(wanted)))
+        known[subnet.id].update(_numbers(subnet, [wanted]))
     return wanted
 
 

@@ -6,7 +6,8 @@ from typing import Any
 
 from nova0.controller import errors
 from nova0.controller.context import RequestContext
-from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow
+from nova0.controller.db.lookups import cached_lookup
+from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow, SubnetRow
 from nova0.controller.network import addresses, allocation, gateway_ports, sharing
 from nova0.controller.network.extensions import ipv6
 from nova0.controller.network.physical import segments
@@ -69,16 +70,23 @@ def _only_network(context: RequestContext, count: int, *, must: bool) -> Wanted 
     return [entry]
 
 
-def _check_network(context: RequestContext, entry: dict[str, Any], count: int) -> None:
-    row = NetworkRow.one("id", entry["uuid"])
+@cached_lookup
+def _usable_subnets(context: RequestContext, network_id: str) -> list[SubnetRow]:
+    """Return the subnets of a network. Raise ApiError unless the caller may connect a server to it."""
+    row = NetworkRow.one("id", network_id)
     if row is None or not (sharing.may_use(row, context) or external.is_open(row, context)):
-        raise errors.BadRequest(f"Network {entry['uuid']} could not be found.")
+        raise errors.BadRequest(f"Network {network_id} could not be found.")
     sharing.check_plugs_into(row, context)
-    subnets = allocation.subnets_of(row.id)
-    if not subnets:
+    if not (subnets := allocation.subnets_of(row.id)):
         raise errors.BadRequest(f"Network {row.id} requires a subnet in order to boot instances on.")
+    return subnets
+
+
+def _check_network(context: RequestContext, entry: dict[str, Any], count: int) -> None:
+    subnets = _usable_subnets(context, entry["uuid"])
     wanted = entry.get("fixed_ip")
     if wanted is not None:
+        row = NetworkRow.known("id", entry["uuid"])
         if count > 1:
             raise errors.BadRequest("Invalid fixed IP Address: one address can't be given to several servers.")
         wanted = entry["fixed_ip"] = addresses.canonical("fixed_ip", wanted)
@@ -91,8 +99,8 @@ def _check_network(context: RequestContext, entry: dict[str, Any], count: int) -
             raise errors.BadRequest(f"Fixed IP address {wanted} is already in use.")
         return
     for family in allocation.families([subnet for subnet in subnets if not ipv6.is_automatic(subnet)]):
-        if sum(map(addresses.free_count, family)) < count:
-            raise errors.BadRequest(f"No more fixed IP addresses on network {row.id}: {count} requested.")
+        if not addresses.has_free(family, count):
+            raise errors.BadRequest(f"No more fixed IP addresses on network {entry['uuid']}: {count} requested.")
 
 
 def _check_port(context: RequestContext, entry: dict[str, Any], count: int) -> None:

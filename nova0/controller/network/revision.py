@@ -24,8 +24,8 @@ _PAIRS = (
     'WHERE "allowed_address_pairs" != \'[]\' AND "key" IN'
 )
 _NAMING = (
-    'SELECT DISTINCT network_id FROM port WHERE id IN (SELECT "owner" FROM port_security_groups WHERE "key" IN '
-    "(SELECT security_group_id FROM security_group_rule WHERE remote_group_id IN {}))"
+    'SELECT DISTINCT network_id FROM port_security_groups JOIN port ON id = "owner" WHERE "key" IN '
+    "(SELECT security_group_id FROM security_group_rule WHERE remote_group_id IN {})"
 )
 
 

@@ -7,6 +7,7 @@ from typing import Any
 from nova0.controller import errors
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.lookups import cached_lookup
 from nova0.controller.db.network_tables import NetworkRow, PortBindingRow, PortRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.network import addresses, allocation
@@ -32,9 +33,13 @@ _GROUPS_OF_SERVER = (
 def allocate(instance: InstanceRow, requested: Any) -> list[PortRow]:
     """Give a server its ports; asked again it gets the same. `requested` as validate_request returned it
     ("auto" and None are taken too). ApiError when a pool is used up, or a port or network has gone meanwhile."""
-    held = rows_of(instance.uuid)
-    if held or requested == "none":
-        return held
+    return rows_of(instance.uuid) or create_all(instance, requested)
+
+
+def create_all(instance: InstanceRow, requested: Any) -> list[PortRow]:
+    """Create or adopt the ports of a server that has none yet. See `allocate`."""
+    if requested == "none":
+        return []
     if requested is None or requested == "auto":
         requested = [{"uuid": row.id} for row in usable(instance.project_id)[:1]]
     owner = f"compute:{instance.availability_zone or 'nova'}"
@@ -85,12 +90,7 @@ def _make(
     groups: list[str],
     known: addresses.Used,
 ) -> PortRow:
-    id = entry["uuid"]
-    network = NetworkRow.one("id", id)
-    if network is None:
-        raise errors.BadRequest(f"Network {id} could not be found: it was deleted after the server was requested.")
-    if not allocation.subnets_of(id):
-        raise errors.BadRequest(f"Network {id} requires a subnet in order to boot instances on.")
+    network = _network(entry["uuid"])
     return allocation.port(
         network,
         fixed=[{"ip_address": entry.get("fixed_ip")}],
@@ -104,6 +104,16 @@ def _make(
         position=position,
         tags=[entry["tag"]] if entry.get("tag") else [],
     )
+
+
+@cached_lookup
+def _network(id: str) -> NetworkRow:
+    """Return the columns of a network that a new port needs. Raise BadRequest if it cannot get a server's port."""
+    if not (rows := NetworkRow.where("id = ?", id, names=("id", "port_security_enabled"))):
+        raise errors.BadRequest(f"Network {id} could not be found: it was deleted after the server was requested.")
+    if not allocation.subnets_of(id):
+        raise errors.BadRequest(f"Network {id} requires a subnet in order to boot instances on.")
+    return rows[0]
 
 
 def rows_of(instance_uuid: str) -> list[PortRow]:

@@ -14,7 +14,7 @@ class OverComputeQuota(Forbidden):
 def _exceeded(project_id: str, user_id: str, requested: dict[str, int]) -> list[Excess]:
     """Check the quota of the project, then the quota of the user within it."""
     return [
-        *exceeded(limits.limits_of(project_id), requested, lambda: vars(limits.used_by(project_id))),
+        *exceeded(limits.limits_of(project_id, requested), requested, lambda: vars(limits.used_by(project_id))),
         *exceeded(limits.of_user(project_id, user_id), requested, lambda: vars(limits.used_by(project_id, user_id))),
     ]
 

@@ -6,6 +6,7 @@ there is no separate count that could drift.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
@@ -13,6 +14,7 @@ from oslo_config import cfg
 
 from nova0.config import CONF, declare
 from nova0.controller.db.compute_tables import KeypairRow, QuotaRow, UserQuotaRow
+from nova0.controller.db.lookups import cached_lookup
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.identity.catalog_ids import id_of
 from nova0.controller.quota.enforcement import UNLIMITED, effective_limits
@@ -112,9 +114,9 @@ def set_class_limits(name: str, limits: dict[str, int]) -> None:
     set_limits(CLASS if name == CLASS else f"class {name}", limits)
 
 
-def limits_of(project_id: str) -> dict[str, int]:
-    """Limits that hold for a project; -1 is no limit."""
-    return effective_limits(_configured(), (COMPUTE,), project_id, UNIFIED[COMPUTE])
+def limits_of(project_id: str, names: Iterable[str] = RESOURCES) -> dict[str, int]:
+    """Return a project's limits, with at least those in `names`. The value -1 means no limit."""
+    return effective_limits(_configured(names), (COMPUTE,), project_id, UNIFIED[COMPUTE])
 
 
 def set_limits(project_id: str, limits: dict[str, int]) -> None:
@@ -125,6 +127,7 @@ def set_limits(project_id: str, limits: dict[str, int]) -> None:
         ).execute()
 
 
+@cached_lookup
 def of_user(project_id: str, user_id: str) -> dict[str, int]:
     """Only those that are set for it."""
     rows = UserQuotaRow.where("project_id = ? AND user_id = ?", project_id, user_id)
@@ -157,8 +160,9 @@ def keypairs_of(user_id: str) -> int:
     return KeypairRow.select().where(KeypairRow.user_id == user_id).count()
 
 
-def _configured() -> dict[str, int]:
-    return {name: int(CONF.quota[name]) for name in RESOURCES} | dict.fromkeys(NETWORK_RESOURCES, UNLIMITED)
+def _configured(names: Iterable[str] = RESOURCES) -> dict[str, int]:
+    options = CONF.quota
+    return {name: int(options[name]) for name in names} | dict.fromkeys(NETWORK_RESOURCES, UNLIMITED)
 
 
 def _rows(project_id: str) -> dict[str, Any]:
