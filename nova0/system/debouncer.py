@@ -1,0 +1,42 @@
+"""Merges a burst of events into one call."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import Any
+
+import gevent
+
+
+class Debouncer:
+    """Calls a function `quiet_s` after the last trigger, but at most `max_s` after the first one of a burst.
+
+    Use it only on the thread of the event loop. The function runs in the loop itself, so it must not block.
+    """
+
+    def __init__(self, function: Callable[[], object], *, quiet_s: float, max_s: float) -> None:
+        self._function, self._quiet_s, self._max_s = function, quiet_s, max_s
+        self._timer: Any = None
+        self._first = self._last = 0.0
+
+    def trigger(self) -> None:
+        self._last = time.monotonic()
+        if self._timer is None:
+            self._first = self._last
+            self._check()
+
+    def close(self) -> None:
+        """Cancel the pending call, if there is one."""
+        if self._timer is not None:
+            self._timer.close()
+            self._timer = None
+
+    def _check(self) -> None:
+        self.close()
+        left_s = min(self._last + self._quiet_s, self._first + self._max_s) - time.monotonic()
+        if left_s > 0:
+            self._timer = gevent.get_hub().loop.timer(left_s)
+            self._timer.start(self._check)
+        else:
+            self._function()
