@@ -24,6 +24,7 @@ from nova0.controller.conductor import instance_actions
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import new_id
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, KeypairRow
+from nova0.controller.db.lookups import cached_lookup
 from nova0.controller.db.network_tables import SecurityGroupRow
 from nova0.controller.errors import BadRequest, Forbidden
 from nova0.controller.hosts import zones
@@ -32,7 +33,7 @@ from nova0.controller.quota import check
 from nova0.controller.volume.servers import blank_disks
 from nova0.controller.volume.servers import life as volumes
 from nova0.objects import fields, instant, numa
-from nova0.objects.devices import device_path
+from nova0.objects.devices import GuestDevices, device_path
 from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Cdrom, Keypair, RootVolume
@@ -88,6 +89,10 @@ class Wanted:
     uuid: str | None = None  # A parent cloud chooses the ID of its server.
     resource_sites: dict[str, str] = field(default_factory=dict)  # These cells have the resources with these IDs.
     may_take_spare: bool = True  # A caller that changes the new server's ports or spec clears this.
+    may_wait: bool = False  # The boot may wait for the end of a burst of requests, because the caller polls slowly.
+    flavor_name: str | None = None  # The server and its metadata show this name instead of the flavor's own.
+    deletion_protected: bool = False
+    delete_on_shutdown: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -110,10 +115,7 @@ def boot(context: RequestContext, wanted: Wanted, route: CellRoute | None = None
         if device.get("source_type") == "image":
             boot_image.ref(device["uuid"], context)
     image = origin if isinstance(origin, ImageRef) else None
-    if image:
-        check_has_disk(context, flavor, image)
-    check_fit(flavor, origin)
-    hardware = guest_devices.requested(flavor, origin.properties)
+    hardware = _hardware_for_image(context, wanted.flavor_id, image.id) if image else _hardware(flavor, origin)
     guest_devices.check_block_devices(devices, hardware)
     spec = checked(
         ServerSpec(
@@ -125,7 +127,9 @@ def boot(context: RequestContext, wanted: Wanted, route: CellRoute | None = None
             config_drive=wanted.config_drive,
             access_ip_v4=wanted.access_ip_v4,
             access_ip_v6=wanted.access_ip_v6,
-            flavor=flavor,
+            flavor=msgspec.structs.replace(flavor, name=wanted.flavor_name) if wanted.flavor_name else flavor,
+            deletion_protected=wanted.deletion_protected,
+            delete_on_shutdown=wanted.delete_on_shutdown,
             devices=hardware,
             root_device_name=device_path("vda", hardware.disk_bus),
             image=image,
@@ -145,7 +149,8 @@ def boot(context: RequestContext, wanted: Wanted, route: CellRoute | None = None
     if instant.is_spare(wanted.metadata):
         warm_pool.check_spare(spec, has_user_data=bool(wanted.user_data), may_go_to_cell=route is not None)
     expiry.check_of_server(wanted.metadata, {})
-    check.metadata_items(context.project_id, len(wanted.metadata))
+    if wanted.metadata:
+        check.metadata_items(context.project_id, len(wanted.metadata))
     count = check.servers_allowed(
         context.project_id,
         context.user_id,
@@ -158,7 +163,7 @@ def boot(context: RequestContext, wanted: Wanted, route: CellRoute | None = None
     group = server_groups.of_hint(spec.hints.get("group"), context)
     if group is not None:
         server_groups.add(group, uuids)
-    reservation = "r-" + "".join(secrets.choice(_RESERVATION_LETTERS) for _ in range(8))
+    reservation = _reservation_id()
     common = {
         "user_id": context.user_id,
         "user_data": wanted.user_data,
@@ -191,9 +196,28 @@ def boot(context: RequestContext, wanted: Wanted, route: CellRoute | None = None
         else:
             volumes.reserve_all(uuid, devices, context, multiattach=wanted.multiattach, bus=hardware.disk_bus)
             batch = {"batch": reservation, "at_least": min(wanted.at_least, count)} if count > 1 else {}
-            instance_actions.begin("boot", uuid, context, batch)
+            instance_actions.begin("boot", uuid, context, batch, may_wait=wanted.may_wait)
         rows.append(row)
     return rows
+
+
+@cached_lookup
+def _hardware_for_image(context: RequestContext, flavor_id: str, image_id: str) -> GuestDevices:
+    flavor, image = flavor_for(context, flavor_id), boot_image.ref(image_id, context)
+    check_has_disk(context, flavor, image)
+    return _hardware(flavor, image)
+
+
+def _hardware(flavor: Flavor, origin: ImageRef | RootVolume) -> GuestDevices:
+    """Return the virtual devices of a server. Raise BadRequest if the flavor cannot run this root disk."""
+    check_fit(flavor, origin)
+    return guest_devices.requested(flavor, origin.properties)
+
+
+def _reservation_id() -> str:
+    base = len(_RESERVATION_LETTERS)
+    number = secrets.randbelow(base**8)
+    return "r-" + "".join([_RESERVATION_LETTERS[number // base**place % base] for place in range(8)])
 
 
 def _disks(
@@ -215,6 +239,7 @@ def _disks(
     return volumes.root_of(devices[0], context, beside_image=wanted.names_image), devices
 
 
+@cached_lookup
 def flavor_for(context: RequestContext, flavor_id: str) -> Flavor:
     """One that the caller may give a server. Raises BadRequest."""
     row = flavors.find(flavor_id, context)
@@ -327,6 +352,7 @@ def _check_place(spec: ServerSpec) -> None:
         raise BadRequest(f"Compute host {host} could not be found.")
 
 
+@cached_lookup
 def _security_groups(context: RequestContext, asked: tuple[str, ...], *, in_cell: bool) -> list[str]:
     """Return the requested names or IDs without repeats, or the default group. A cell may have groups of its own."""
     if not asked or in_cell:

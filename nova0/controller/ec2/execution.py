@@ -8,6 +8,7 @@ from dataclasses import replace
 import msgspec
 
 from nova0.controller.caller import Caller
+from nova0.controller.db.lookups import cached_lookup
 from nova0.controller.ec2 import kinds, policy, transaction
 from nova0.controller.ec2.account import Account, Item, derived_id, invalid
 from nova0.controller.ec2.actions import vpcs
@@ -60,7 +61,7 @@ def execute(caller: Caller, region: str, action: Action, parameters: Item) -> It
     needs = policy.CALLS.get(action.call, "member")
     authorized = caller.authorized(action.call, needs)
     # An account is one project, also for an administrator. Only publishing an image needs that role.
-    if action.name != "ModifyImageAttribute":
+    if authorized.context.is_admin and action.name != "ModifyImageAttribute":
         authorized = replace(
             authorized, context=replace(authorized.context, roles=authorized.context.roles - {"admin"})
         )
@@ -69,7 +70,7 @@ def execute(caller: Caller, region: str, action: Action, parameters: Item) -> It
         arguments = offload(action.prepare, arguments)
 
     def attempt(account: Account) -> Item:
-        if not account.record(kinds.default_vpc_id(account)).data:
+        if not _has_default_vpc(account):
             raise _NoDefaultVpc
         result = _once(account, action, parameters, arguments)
         if parameters.get("DryRun"):
@@ -106,6 +107,11 @@ def translate(error: ApiError) -> AwsError:
             else AwsError("Unavailable", error.message, 503)
         )
     return invalid(error.message)
+
+
+@cached_lookup
+def _has_default_vpc(account: Account) -> bool:
+    return bool(account.record(kinds.default_vpc_id(account)).data)
 
 
 def _once(account: Account, action: Action, parameters: Item, arguments: Item) -> Item:

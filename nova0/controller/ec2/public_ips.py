@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from nova0.controller.db.lookups import cached_lookup
 from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
 from nova0.controller.ec2 import kinds
 from nova0.controller.ec2.account import Account
@@ -22,14 +23,16 @@ _DEFAULT_EXTERNAL = """
 """
 
 
-def find_network(account: Account) -> NetworkRow | None:
+@cached_lookup
+def find_network_id(account: Account) -> str | None:
     """Return the external network that gateways and public addresses use."""
-    return next(iter(NetworkRow.where(_DEFAULT_EXTERNAL, account.project_id, account.project_id)), None)
+    rows = NetworkRow.where(_DEFAULT_EXTERNAL, account.project_id, account.project_id, names=("id",))
+    return rows[0].id if rows else None
 
 
 def network(account: Account) -> NetworkRow:
-    if found := find_network(account):
-        return found
+    if id := find_network_id(account):
+        return NetworkRow.known("id", id)
     message = "The cloud has no external network. An administrator can add one with `nova0 network lan FIRST-LAST`."
     raise AwsError("InsufficientAddressCapacity", message)
 

@@ -178,11 +178,12 @@ def reservation(account: Account, id: str, items: list[Item]) -> Item:
     return {"ReservationId": id, "OwnerId": account.id, "Groups": [], "Instances": items}
 
 
-def describe(account: Account, rows: dict[str, InstanceRow]) -> dict[str, Item]:
+def describe(account: Account, rows: dict[str, InstanceRow], ports: list[PortRow] | None = None) -> dict[str, Item]:
+    """Describe instances by ID. A caller that already has all their ports can pass them, in order."""
     uuids, attached, disks = [row.uuid for row in rows.values()], defaultdict(list), defaultdict(list)
-    ports = sorted(
-        rows_in(PortRow, "device_id", uuids, "substr(device_owner, 1, 8) = 'compute:'"), key=lambda one: one.position
-    )
+    if ports is None:
+        found = rows_in(PortRow, "device_id", uuids, "substr(device_owner, 1, 8) = 'compute:'")
+        ports = sorted(found, key=lambda one: one.position)
     summaries = interfaces.summaries(account, ports)
     for port in ports:
         attached[port.device_id].append(summaries[port.id])

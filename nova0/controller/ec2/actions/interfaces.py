@@ -202,7 +202,7 @@ def summaries(account: Account, rows: list[PortRow]) -> dict[str, Item]:
     for address in rows_in(FloatingIpRow, "port_id", uuids):
         public[address.port_id, address.fixed_ip] = address
     account.preload(INTERFACE.id_of(row.id) for row in rows if row.position)
-    names = {row.id: security_groups.name_of(account, row) for row in account.select(GROUP, ()).values()}
+    names = security_groups.names_by_uuid(account)
     found = {}
     for row in rows:
         subnet_id = SUBNET.id_of(held[row.id][0].subnet_id) if held[row.id] else None

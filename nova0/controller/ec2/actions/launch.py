@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from msgspec import structs
-
 from nova0.controller.compute import block_devices, create
+from nova0.controller.compute.block_devices import Device
 from nova0.controller.compute.service import servers
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.db.lookups import cached_lookup
 from nova0.controller.db.network_tables import PortRow, SubnetRow
 from nova0.controller.ec2 import instance_types, kinds, public_ips, zones
 from nova0.controller.ec2.account import Account, Item, bad_combination, invalid, unsupported
@@ -28,7 +28,7 @@ from nova0.controller.ec2.actions import (
 )
 from nova0.controller.ec2.kinds import INSTANCE, INTERFACE, SUBNET, VOLUME
 from nova0.controller.ec2.registry import action
-from nova0.controller.errors import AwsError
+from nova0.controller.errors import AwsError, BadRequest
 from nova0.controller.network import addresses, server_ports
 from nova0.controller.network.routing import router_ports
 from nova0.controller.network.service import ports
@@ -81,9 +81,7 @@ def run_instances(
     tag_specifications: Sequence[Item] = (),
     client_token: str = "",
 ) -> Item:
-    image = account.get(kinds.IMAGE, image_id)
-    if image.status != "active":
-        raise AwsError("InvalidAMIID.Unavailable", f"The image '{image_id}' is not available.")
+    image = _image(account, image_id)
     if network_interfaces and (subnet_id or private_ip_address or security_group_ids or security_groups):
         raise bad_combination("Network interfaces cannot be combined with an instance-level subnet, address or groups.")
     single = {
@@ -105,11 +103,11 @@ def run_instances(
     name = next((one.get("Value", "") for one in wanted_tags[INSTANCE] if one.get("Key") == tags.NAME), "")
     flavor = instance_types.flavor_for(account, instance_type, images.root_gb(image))
     disks = _disks(account, image, block_device_mappings)
-    root_image, devices = block_devices.normalised(image.id, [], [device for device, _ in disks])
+    root_image, devices = _devices(image, disks) if disks else _default_devices(account, image_id)
     wanted = create.Wanted(
         name=name[:200].strip() or "instance",
         flavor_id=flavor.flavor_id,
-        image_id=image.id if images.snapshot_mappings(image) else root_image,
+        image_id=root_image,
         devices=devices,
         at_least=min_count,
         at_most=max_count,
@@ -119,17 +117,22 @@ def run_instances(
         networks=[{"port": one.port.id} if one.port else {"uuid": one.subnet.network_id} for one in nics],
         security_groups=tuple(nics[0].groups),
         may_take_spare=False,
+        may_wait=True,
+        flavor_name=instance_type,
+        deletion_protected=disable_api_termination,
+        delete_on_shutdown=instance_attributes.terminates(instance_initiated_shutdown_behavior),
     )
-    behavior = {"deletion_protected": disable_api_termination}
-    behavior["delete_on_shutdown"] = instance_attributes.terminates(instance_initiated_shutdown_behavior)
-    for one in nics:
-        if not one.port and addresses.free_count(one.subnet) < min_count:
-            raise AwsError("InsufficientFreeAddressesInSubnet", "The subnet does not have enough free addresses.")
-    rows = servers.create(account.caller, wanted)
+    try:
+        rows = servers.create(account.caller, wanted)
+    except BadRequest:
+        if all(one.port or addresses.has_free([one.subnet], min_count) for one in nics):
+            raise
+        raise AwsError("InsufficientFreeAddressesInSubnet", "The subnet does not have enough free addresses.") from None
+    all_ports = []
     for row in rows:
-        id, spec = kinds.instance_id(row), structs.replace(row.spec, **behavior)
-        spec = structs.replace(spec, flavor=structs.replace(spec.flavor, name=instance_type))  # The metadata shows it.
-        InstanceRow.change({"uuid": row.uuid}, spec=spec, name=id, hostname=row.hostname if name else id)
+        id = kinds.instance_id(row)
+        row.name, row.hostname = id, row.hostname if name else id
+        InstanceRow.change({"id": row.id}, name=row.name, hostname=row.hostname)
         names = (
             _name_volumes(account, row, disks, wanted_tags[VOLUME])
             if len(row.spec.block_devices) > 1 or row.spec.root_volume
@@ -144,12 +147,35 @@ def run_instances(
             client_token=client_token,
             stop_protected=disable_api_stop,
         )
-        for nic, port in zip(nics, server_ports.allocate(row, row.spec.requested_networks), strict=True):
-            _configure(account, nic, port, is_only=len(nics) == 1)
+        for nic, port in zip(nics, server_ports.create_all(row, row.spec.requested_networks), strict=True):
+            all_ports.append(_configure(account, nic, port, is_only=len(nics) == 1))
             tags.add(account, INTERFACE.id_of(port.id), [] if nic.port else wanted_tags[INTERFACE])
         tags.add(account, id, wanted_tags[INSTANCE])
-    items = instances.describe(account, account.select(INSTANCE, [kinds.instance_id(row) for row in rows]))
+    items = instances.describe(account, {kinds.instance_id(row): row for row in rows}, all_ports)
     return instances.reservation(account, rows[0].reservation_id, list(items.values()))
+
+
+@cached_lookup
+def _image(account: Account, id: str) -> ImageRow:
+    if (row := account.get(kinds.IMAGE, id)).status != "active":
+        raise AwsError("InvalidAMIID.Unavailable", f"The image '{id}' is not available.")
+    return row
+
+
+def _devices(image: ImageRow, disks: list[tuple[Device, Item]]) -> tuple[str, list[Device]]:
+    """Return the image ID and the block devices for the Compute service. The ID is "" if the root is a new volume."""
+    root_image, devices = block_devices.normalised(image.id, [], [device for device, _ in disks])
+    return image.id if images.snapshot_mappings(image) else root_image, devices
+
+
+@cached_lookup
+def _default_devices(account: Account, image_id: str) -> tuple[str, list[Device]]:
+    return _devices(_image(account, image_id), [])
+
+
+@cached_lookup
+def _subnet(account: Account, id: str) -> SubnetRow:
+    return account.get(SUBNET, id)
 
 
 def _interfaces(account: Account, wanted: Sequence[Item], group_names: Sequence[str]) -> list[_Interface]:
@@ -166,7 +192,7 @@ def _interfaces(account: Account, wanted: Sequence[Item], group_names: Sequence[
         held = [SUBNET.id_of(each.subnet_id) for each in router_ports.held_by(port.id)] if port else []
         if not (subnet_id := held[0] if held else one.get("SubnetId") or subnets.default_id(account)):
             raise AwsError("MissingInput", "No subnets found for the default VPC. Please specify a subnet.")
-        subnet, vpc_id = account.get(SUBNET, subnet_id), kinds.vpc_of(account, subnet_id)
+        subnet, vpc_id = _subnet(account, subnet_id), kinds.vpc_of(account, subnet_id)
         groups = [] if port else security_groups.for_interface(account, vpc_id, one.get("Groups", ()), group_names)
         found.append(_Interface(one, port, subnet, vpc_id, groups))
     return found
@@ -174,7 +200,8 @@ def _interfaces(account: Account, wanted: Sequence[Item], group_names: Sequence[
 
 def _zone(account: Account, name: str | None, subnet_id: str) -> tuple[str, str] | None:
     """Return the requested name and the zone that it selects. A subnet that was created in a zone determines both."""
-    zone, of_subnet = (name, zones.resolve(account, name)) if name else None, account.record(subnet_id).data.get("zone")
+    zone = (name, zones.resolve(account, name)) if name else None
+    of_subnet = subnets.settings(account, subnet_id).get("zone")
     if zone and of_subnet and zone[1] != of_subnet[1]:
         raise invalid(f"Subnet '{subnet_id}' is in the availability zone {of_subnet[0]}, not {name}.")
     return zone or of_subnet
@@ -227,13 +254,13 @@ def _name_volumes(
     return names
 
 
-def _configure(account: Account, nic: _Interface, port: PortRow, *, is_only: bool) -> None:
-    """Apply the options of a network interface to the port that the server got."""
+def _configure(account: Account, nic: _Interface, port: PortRow, *, is_only: bool) -> PortRow:
+    """Apply the options of a network interface to the port that the server got, and return the updated port."""
     wanted, id = nic.wanted, INTERFACE.id_of(port.id)
     if wanted["DeviceIndex"] != port.position:
         account.save(id, index=(port.device_id, wanted["DeviceIndex"]))
     if nic.port:
-        return
+        return port
     listed, more = wanted.get("PrivateIpAddresses", ()), wanted.get("SecondaryPrivateIpAddressCount", 0)
     fixed = interfaces.fixed_ips(nic.subnet, wanted.get("PrivateIpAddress", ""), listed, more)
     is_placed = fixed == [{"subnet_id": one.subnet_id} for one in router_ports.held_by(port.id) if ":" not in one.ip]
@@ -245,7 +272,9 @@ def _configure(account: Account, nic: _Interface, port: PortRow, *, is_only: boo
     )
     if changes.given():
         ports.update(account.caller, port.id, changes)
+        port = PortRow.known("id", port.id)
     if not wanted.get("DeleteOnTermination", True):
+        port.made_by_us = False
         PortRow.change({"id": port.id}, made_by_us=False)
     is_public = wanted.get("AssociatePublicIpAddress")
     if is_public or (is_public is None and is_only and subnets.maps_public_ips(account, SUBNET.id_of(nic.subnet.id))):
@@ -254,3 +283,4 @@ def _configure(account: Account, nic: _Interface, port: PortRow, *, is_only: boo
             account.save(id, wants_public_ip=nic.vpc_id)  # AttachInternetGateway assigns the address.
         else:
             public_ips.assign(account, port, public_ips.network(account).id)
+    return port
