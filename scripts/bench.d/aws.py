@@ -17,6 +17,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
@@ -33,7 +34,7 @@ from tests.aws import clouds, programs
 from tests.ports import free_port
 from tests.waiting import wait_until
 
-ROUNDS, INSTANCES, LISTS, OBJECT_MIB = 5, 100, 10, 512
+ROUNDS, INSTANCES, LISTS, OBJECT_MIB, CLIENTS = 5, 100, 10, 512, 10
 NGINX = """daemon off; master_process off; pid nginx.pid; events {}
 http { access_log off; sendfile on; %s server { listen 127.0.0.1:%d; root .; } }"""
 
@@ -60,6 +61,14 @@ def rate(function: Callable[[], object], count: int) -> float:
     return count / (time.perf_counter() - start)
 
 
+def concurrent_rate(function: Callable[[], object], count: int) -> float:
+    with ThreadPoolExecutor(CLIENTS) as clients:
+        start = time.perf_counter()
+        for future in [clients.submit(function) for _ in range(count)]:
+            future.result()
+        return count / (time.perf_counter() - start)
+
+
 def start(stack: ExitStack, port: int, *command: str | Path) -> None:
     process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
     stack.callback(process.terminate)
@@ -76,21 +85,44 @@ def resident_mib(cloud: clouds.AwsCloud) -> float:
     return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGESIZE") / 2**20
 
 
-def ec2_rates(cloud: clouds.AwsCloud, account: clouds.Account, moto_port: int) -> list[tuple[str, float, float]]:
-    keys, ports = Credentials(account.access_key, account.secret_key), (cloud.port, moto_port)
+def unlimited_account(cloud: clouds.AwsCloud) -> clouds.Account:
+    account = cloud.account()
+    cloud.machine.run("manage", "quota", account.project_id, "instances=-1", "cores=-1", "ram=-1")
+    return account
+
+
+def launch_rates(
+    ports: tuple[int, int], keys: Credentials, measure: Callable[[Callable[[], object], int], float]
+) -> tuple[float, float, float]:
+    """Return the request rates of nova0 and moto, and nova0's rate including the time until its instances run."""
     images = [re.findall(r"<imageId>(ami-\w+)", call(port, keys, "DescribeImages"))[0] for port in ports]
+    count = INSTANCES // ROUNDS
     runs: list[list[float]] = [[], []]
+    boots = []
     for _ in range(ROUNDS):
         for port, image, rates in zip(ports, images, runs, strict=True):
             wanted = {"ImageId": image, "InstanceType": "t2.nano", "MinCount": 1, "MaxCount": 1}
-            rates.append(rate(partial(call, port, keys, "RunInstances", **wanted), INSTANCES // ROUNDS))
-            wait_until(lambda: ">pending<" not in call(cloud.port, keys, "DescribeInstances"), "all have started")
-    if (running := call(cloud.port, keys, "DescribeInstances").count(">running<")) != INSTANCES:
+            start = time.perf_counter()
+            rates.append(measure(partial(call, port, keys, "RunInstances", **wanted), count))
+            wait_until(lambda: ">pending<" not in call(ports[0], keys, "DescribeInstances"), "all have started")
+            if port == ports[0]:
+                boots.append(count / (time.perf_counter() - start))
+    if (running := call(ports[0], keys, "DescribeInstances").count(">running<")) != INSTANCES:
         raise SystemExit(f"bench: only {running} instances are running")
+    return statistics.median(runs[0]), statistics.median(runs[1]), statistics.median(boots)
+
+
+def ec2_rates(cloud: clouds.AwsCloud, account: clouds.Account, moto_port: int) -> list[tuple[str, float, float]]:
+    keys, ports = Credentials(account.access_key, account.secret_key), (cloud.port, moto_port)
+    ours, moto, boots = launch_rates(ports, keys, rate)
     lists = [[rate(partial(call, port, keys, "DescribeInstances"), LISTS) for port in ports] for _ in range(ROUNDS)]
+    other = unlimited_account(cloud)
+    concurrent = launch_rates(ports, Credentials(other.access_key, other.secret_key), concurrent_rate)[:2]
     return [
-        ("RunInstances per second, beside moto", statistics.median(runs[0]), statistics.median(runs[1])),
         (f"DescribeInstances of {INSTANCES} per second, beside moto", *medians(lists)),
+        ("RunInstances per second, beside moto", ours, moto),
+        (f"RunInstances per second from {CLIENTS} clients, beside moto", *concurrent),
+        ("Instances per second until all are running, beside moto", boots, moto),
     ]
 
 
@@ -125,8 +157,7 @@ def main() -> None:
         cloud = stack.enter_context(clouds.running(folder))
         start(stack, moto_port, moto, "-H", "127.0.0.1", "-p", str(moto_port))
         start(stack, nginx_port, nginx, "-p", folder, "-c", "nginx.conf", "-e", "stderr")
-        account = cloud.account()
-        cloud.machine.run("manage", "quota", account.project_id, "instances=-1", "cores=-1", "ram=-1")
+        account = unlimited_account(cloud)
         before = resident_mib(cloud)
         account.ec2.describe_instances()
         rows = [
@@ -134,7 +165,7 @@ def main() -> None:
         ]
         growth = resident_mib(cloud) - before
         rows += ec2_rates(cloud, account, moto_port)
-    lines = [f"{measured('moto 5.2.5')}, as medians of {ROUNDS} alternating rounds with one client.", ""]
+    lines = [f"{measured('moto 5.2.5')}, as medians of {ROUNDS} alternating rounds.", ""]
     lines += ["| Measurement | nova0 | Other | Ratio |", "|---|---|---|---|"]
     lines += [f"| {name} | {ours:.1f} | {other:.1f} | {ours / other:.2f} |" for name, ours, other in rows]
     lines += [
