@@ -62,13 +62,13 @@ class Engine:
         self._under_way: dict[str, Operation | None] = {}  # by uuid; None: just taken
         self._refused: Counter[str] = Counter()  # uuid -> how often its step could not be recorded
         self._pool = Pool(AT_ONCE)
-        self._mailbox = Mailbox(self._work_recorded)
+        self._mailbox = Mailbox(self._wakeup.set)
         self._burst = Debouncer(self._wakeup.set, quiet_s=BURST_QUIET_S, max_s=BURST_MAX_S)
         self._looking: gevent.Greenlet | None = None
 
     def start(self) -> None:
         """Take up what an earlier run left and whatever is recorded from now on."""
-        self.context.store.subscribe(Topic.WORK, self._mailbox.post)
+        self.context.store.subscribe(Topic.WORK, self._work_recorded)
         self._wakeup.set()
         self._looking = gevent.spawn(self._look)
 
@@ -101,7 +101,7 @@ class Engine:
         self._interrupt_ended()
 
     def _work_recorded(self, value: str | None) -> None:
-        (self._burst.trigger if value == signals.MAY_WAIT else self._wakeup.set)()
+        (self._burst.trigger if value == signals.MAY_WAIT else self._mailbox.post)()
 
     def _look(self) -> None:
         renewed = checked = time.monotonic()

@@ -37,6 +37,7 @@ def loop(monkeypatch):
     made = Loop()
     monkeypatch.setattr(debouncer, "time", SimpleNamespace(monotonic=lambda: made.now))
     monkeypatch.setattr(debouncer, "gevent", SimpleNamespace(get_hub=lambda: SimpleNamespace(loop=made)))
+    monkeypatch.setattr(debouncer, "Mailbox", lambda receive: SimpleNamespace(post=receive, close=lambda: None))
     made.debouncer = debouncer.Debouncer(lambda: made.calls.append(made.now), quiet_s=3, max_s=10)
     return made
 
