@@ -104,7 +104,8 @@ def test_a_full_subnet_is_refused_with_the_code_of_aws(compute, has_other_subnet
     pool = [{"start": "10.7.0.10", "end": "10.7.0.11"}]
     subnet_id = kinds.SUBNET.id_of(make_subnet(demo, network, "10.7.0.0/24", allocation_pools=pool)["id"])
     if has_other_subnet:
-        make_subnet(demo, network, "10.7.1.0/24")
+        other_id = kinds.SUBNET.id_of(make_subnet(demo, network, "10.7.1.0/24")["id"])
+        assert ec2.run(SubnetId=other_id)[0]["PrivateIpAddress"].startswith("10.7.1.")
     ec2.run(SubnetId=subnet_id, PrivateIpAddress="10.7.0.200")  # An address outside the pool leaves both of it free.
     assert ec2.error_of_run(SubnetId=subnet_id, MinCount=3, MaxCount=3) == "InsufficientFreeAddressesInSubnet"
     instances = ec2.run(SubnetId=subnet_id, MinCount=2, MaxCount=2)

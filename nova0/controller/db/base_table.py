@@ -86,8 +86,9 @@ class Table(peewee.Model):
     def where(cls, condition: str, *values: Any, names: tuple[str, ...] = ()) -> list[Self]:
         """Rows by what follows WHERE in SQL, with `?` for each value: for what every request asks. `condition`
         is our own text, never a client's. They are whole, or have the fields in `names`."""
-        columns, table, *_ = _select(cls, names)
-        return list(cls._rows(DATABASE.execute_sql(f"SELECT {columns} FROM {table} WHERE {condition}", values), names))  # noqa: S608
+        columns, table, _, _ = _select(cls, names)
+        found = DATABASE.rows(f"SELECT {columns} FROM {table} WHERE {condition}", values)  # noqa: S608
+        return list(cls._rows(found, names)) if found else []
 
     @classmethod
     def rows_of(cls, selected: Any, names: tuple[str, ...] = ()) -> Iterator[Self]:

@@ -22,6 +22,7 @@ WATCHED_TABLES = {
 }
 IGNORED_COLUMNS = {"network": ("revision", "updated_at")}  # They change with each port, so a look-up must not use them.
 
+_MISSING = object()
 _active: ContextVar[LookupCache | None] = ContextVar("lookups", default=None)
 
 
@@ -87,8 +88,8 @@ class LookupCache:
             if version != self._data_version:
                 self._results.clear()
             self._data_version, self._is_checked = version, True
-        if key in self._results:
-            return self._results[key]
+        if (result := self._results.get(key, _MISSING)) is not _MISSING:
+            return result
         result = function(*args, **kwargs)
         if not self._is_suspended:
             if len(self._results) >= MAX_RESULTS:

@@ -5,7 +5,8 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Any, TypeVar, cast
+from functools import partial
+from typing import Any, NamedTuple, TypeVar, cast
 
 import gevent
 
@@ -18,19 +19,31 @@ T = TypeVar("T")
 WAIT_S = 45.0  # AWS's clients give up after 60 s.
 
 
+class _Hosts(NamedTuple):
+    statuses: list[HostStatus]
+    evicted: dict[str, tuple[str, float]]
+
+
+class _HostsNeeded(Exception):
+    """The transaction must start again with the state of the hosts. Few actions need it, so it is not read first."""
+
+
 def run(caller: Caller, region: str, function: Callable[[Account], T], *, write: bool) -> T:
     """Call `function` in a transaction. Hosts are notified, and `Account.after_commit` is called, after the commit."""
-    hosts = caller.services.hosts
-    statuses, evicted = (hosts.all(), hosts.evicted()) if write else ([], {})
 
-    def closure() -> tuple[T, Account]:
+    def closure(hosts: _Hosts | None = None) -> tuple[T, Account]:
         account = Account(caller, region)
-        inside = cast(Any, _Inside(account, statuses, evicted))
+        inside = cast(Any, _Inside(account, hosts))
         services = replace(caller.services, store=inside, guests=inside, hosts=inside)
         account.caller = replace(caller, services=services)
         return function(account), account
 
-    result, account = (caller.store.write if write else caller.store.read)(closure)
+    transact = caller.store.write if write else caller.store.read
+    try:
+        result, account = transact(closure)
+    except _HostsNeeded:
+        hosts = _Hosts(caller.services.hosts.all(), caller.services.hosts.evicted())
+        result, account = transact(partial(closure, hosts))
     for call in account.after_commit:
         call(caller)
     return result
@@ -47,8 +60,8 @@ def wait_for_server(caller: Caller, server_id: str) -> None:
 class _Inside:
     """Replaces the store, the guests and the hosts for service calls that run on the database's thread."""
 
-    def __init__(self, account: Account, statuses: list[HostStatus], evicted: dict[str, tuple[str, float]]) -> None:
-        self._account, self._statuses, self._evicted = account, statuses, evicted
+    def __init__(self, account: Account, hosts: _Hosts | None) -> None:
+        self._account, self._hosts = account, hosts
 
     def read(self, closure: Callable[[], T]) -> T:
         return closure()
@@ -65,11 +78,16 @@ class _Inside:
         self._account.after_commit.append(lambda caller: caller.services.guests.update_metadata(*server_ids))
 
     def all(self) -> list[HostStatus]:
-        return self._statuses
+        return self._known_hosts().statuses
 
     def status_of(self, host: str) -> HostStatus:
         unknown = HostStatus(host=host, alive=False, status="unknown", age_s=None)
-        return next((one for one in self._statuses if one.host == host), unknown)
+        return next((one for one in self.all() if one.host == host), unknown)
 
     def evicted(self) -> dict[str, tuple[str, float]]:
-        return self._evicted
+        return self._known_hosts().evicted
+
+    def _known_hosts(self) -> _Hosts:
+        if self._hosts is None:
+            raise _HostsNeeded
+        return self._hosts

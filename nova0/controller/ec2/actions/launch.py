@@ -29,7 +29,7 @@ from nova0.controller.ec2.actions import (
 from nova0.controller.ec2.kinds import INSTANCE, INTERFACE, SUBNET, VOLUME
 from nova0.controller.ec2.registry import action
 from nova0.controller.errors import AwsError, BadRequest
-from nova0.controller.network import addresses, server_ports
+from nova0.controller.network import addresses, allocation, server_ports
 from nova0.controller.network.routing import router_ports
 from nova0.controller.network.service import ports
 from nova0.controller.network.service.port_specs import PortChanges
@@ -254,6 +254,12 @@ def _name_volumes(
     return names
 
 
+def _is_in_subnet(port: PortRow, subnet: SubnetRow) -> bool:
+    """Return whether a new port got its address from this subnet, and not from another one of the same network."""
+    is_only = len(allocation.subnets_of(subnet.network_id)) == 1
+    return is_only or any(one.subnet_id == subnet.id for one in router_ports.held_by(port.id))
+
+
 def _configure(account: Account, nic: _Interface, port: PortRow, *, is_only: bool) -> PortRow:
     """Apply the options of a network interface to the port that the server got, and return the updated port."""
     wanted, id = nic.wanted, INTERFACE.id_of(port.id)
@@ -263,7 +269,7 @@ def _configure(account: Account, nic: _Interface, port: PortRow, *, is_only: boo
         return port
     listed, more = wanted.get("PrivateIpAddresses", ()), wanted.get("SecondaryPrivateIpAddressCount", 0)
     fixed = interfaces.fixed_ips(nic.subnet, wanted.get("PrivateIpAddress", ""), listed, more)
-    is_placed = fixed == [{"subnet_id": one.subnet_id} for one in router_ports.held_by(port.id) if ":" not in one.ip]
+    is_placed = fixed == [{"subnet_id": nic.subnet.id}] and _is_in_subnet(port, nic.subnet)
     changes = PortChanges(
         description=wanted.get("Description") or None,
         fixed_ips=None if is_placed else fixed,
