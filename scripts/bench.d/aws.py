@@ -34,7 +34,7 @@ from tests.aws import clouds, programs
 from tests.ports import free_port
 from tests.waiting import wait_until
 
-ROUNDS, INSTANCES, LISTS, OBJECT_MIB, CLIENTS = 5, 100, 10, 512, 10
+ROUNDS, INSTANCES, LISTS, OBJECT_MIB, CLIENTS = 5, 100, 10, 512, 16
 NGINX = """daemon off; master_process off; pid nginx.pid; events {}
 http { access_log off; sendfile on; %s server { listen 127.0.0.1:%d; root .; } }"""
 
@@ -120,8 +120,8 @@ def ec2_rates(cloud: clouds.AwsCloud, account: clouds.Account, moto_port: int) -
     concurrent = launch_rates(ports, Credentials(other.access_key, other.secret_key), concurrent_rate)[:2]
     return [
         (f"DescribeInstances of {INSTANCES} per second, beside moto", *medians(lists)),
-        ("RunInstances per second, beside moto", ours, moto),
-        (f"RunInstances per second from {CLIENTS} clients, beside moto", *concurrent),
+        ("RunInstances per second with one in flight, beside moto", ours, moto),
+        (f"RunInstances per second with {CLIENTS} in flight, beside moto", *concurrent),
         ("Instances per second until all are running, beside moto", boots, moto),
     ]
 
@@ -164,6 +164,7 @@ def main() -> None:
             (f"GET of {OBJECT_MIB} MiB in MiB/s, beside nginx", *download_rates(account, folder / "large", nginx_port))
         ]
         growth = resident_mib(cloud) - before
+        os.sync()  # Otherwise the kernel writes the large file to the disk during the commits of the next rounds.
         rows += ec2_rates(cloud, account, moto_port)
     lines = [f"{measured('moto 5.2.5')}, as medians of {ROUNDS} alternating rounds.", ""]
     lines += ["| Measurement | nova0 | Other | Ratio |", "|---|---|---|---|"]
