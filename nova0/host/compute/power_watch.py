@@ -48,7 +48,9 @@ class PowerWatch:
             event.uuid
         ):  # the copy of its disk may have filled the host
             self._disk_errors.look_after(event.uuid)
-        if not self._guests.locks.held(event.uuid) and self._waiting.qsize() < MOST:
+        # A guest that is exiting looks damaged to the periodic check, which then often holds its lock.
+        ended_during_check = event.kind in ("stopped", "crashed") and self._guests.locks.is_only_checked(event.uuid)
+        if (ended_during_check or not self._guests.locks.held(event.uuid)) and self._waiting.qsize() < MOST:
             (self._powered_off.add if event.by_guest else self._powered_off.discard)(event.uuid)
             self._waiting.put(event.uuid)
 

@@ -96,7 +96,7 @@ class Upkeep:
         if guests.locks.held(uuid):
             return  # somebody works on it, and it is looked at again
         lacks: list[str] = []
-        with guests.locks.hold(uuid):
+        with guests.locks.hold_for_check(uuid):
             found = guests.driver.find(uuid)
             if found is not None and found.power_state in (PowerState.RUNNING, PowerState.PAUSED):
                 try:

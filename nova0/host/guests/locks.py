@@ -11,6 +11,7 @@ from gevent.lock import RLock
 class Locks:
     def __init__(self) -> None:
         self._wanted: dict[str, tuple[RLock, int]] = {}
+        self._checked: set[str] = set()
 
     @contextmanager
     def hold(self, uuid: str) -> Iterator[None]:
@@ -27,6 +28,20 @@ class Locks:
                 del self._wanted[uuid]
             else:
                 self._wanted[uuid] = (lock, count - 1)
+
+    @contextmanager
+    def hold_for_check(self, uuid: str) -> Iterator[None]:
+        """Hold the lock for background work that never stops the guest and sends no reply to the controller."""
+        with self.hold(uuid):
+            self._checked.add(uuid)
+            try:
+                yield
+            finally:
+                self._checked.discard(uuid)
+
+    def is_only_checked(self, uuid: str) -> bool:
+        """Return whether `hold_for_check` has the lock, and no operation waits for it."""
+        return uuid in self._checked and not self.is_contended(uuid)
 
     def held(self, uuid: str) -> bool:
         """Whether somebody works on the instance, or waits to."""

@@ -362,6 +362,16 @@ def test_what_a_guest_does_by_itself_is_told_and_what_was_asked_is_not(lab, host
     wait_until(lambda: lab.conductor.changes == [(running.uuid, 1, PowerState.CRASHED)])
 
 
+def test_a_guest_that_stops_during_a_health_check_is_reported(lab, host, running, monkeypatch):
+    """QEMU removes its sockets before libvirt reports the stop, so the check often inspects the guest just then."""
+    driver = host.driver
+    monkeypatch.setattr(driver, "intact", lambda uuid: False)
+    monkeypatch.setattr(driver, "mend", lambda uuid, taps: driver.crash(uuid) or [])
+    host.upkeep.look()
+    wait_until(lambda: lab.conductor.changes)
+    assert lab.conductor.changes == [(running.uuid, 1, PowerState.CRASHED)]
+
+
 @pytest.mark.covers("S002")
 def test_a_host_reports_its_capacity_when_it_starts(lab, host):
     state = wait_until(lambda: lab.conductor.reports)[0]
