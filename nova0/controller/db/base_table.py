@@ -115,6 +115,8 @@ class Table(peewee.Model):
         meta: Any = cls._meta  # type: ignore[attr-defined]
         constants, factories = _defaults(cls)
         values = constants | {name: make() for name, make in factories if name not in columns} | columns
+        for name in values.keys() - meta.fields.keys():  # Peewee does not store unknown names either.
+            del values[name]
         row.__dict__ = {"__data__": values, "_dirty": set(), "__rel__": {}}
         numbered = meta.auto_increment and values.get(meta.primary_key.name) is None
         if numbered:

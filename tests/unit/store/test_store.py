@@ -16,6 +16,7 @@ from gevent import monkey
 from nova0.controller.db import ageing
 from nova0.controller.db.backends import factory, sqlite
 from nova0.controller.db.backends.sqlite import SqliteStore
+from nova0.controller.db.compute_tables import QuotaRow
 from nova0.controller.db.migrations import runner
 from nova0.controller.db.operation_tables import FactRow, OutboxRow
 from nova0.controller.db.sql.connection import DATABASE
@@ -72,6 +73,11 @@ def test_a_number_that_json_lacks_is_refused(store, number):
             store.write(lambda payload=payload: OutboxRow.create(event_type="e", payload=payload))
     lookalike = {"none": None, "number": 0xCB7FF000}  # Its MessagePack form contains the start of an infinity.
     assert store.write(lambda: OutboxRow.create(event_type="e", payload=lookalike)).payload == lookalike
+
+
+def test_a_new_row_has_its_number_and_no_unknown_column(store):
+    row = store.write(lambda: QuotaRow.create(project_id="p", resource="cores", hard_limit=1, other=2))
+    assert store.read(lambda: QuotaRow.known("id", row.id)).__data__ == row.__data__
 
 
 def schema(database):
