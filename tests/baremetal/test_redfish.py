@@ -56,7 +56,7 @@ def ramdisk(monkeypatch):
     wait = RedfishMachine._wait
 
     def boot(machine, job, deadline, check):
-        medium = requests.get(machine._drive().image).text
+        medium = requests.get(machine._drives()[0].image).text
         options = dict(word.split("=") for word in medium.split())
         script = requests.get(f"{options['nova0_url']}/job").content
         assert hashlib.sha256(script).hexdigest() == options["nova0_sha256"] and machine.is_on()

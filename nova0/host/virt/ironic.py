@@ -15,13 +15,25 @@ import requests
 from nova0.config import CONF
 from nova0.host.virt.baremetal import machine
 from nova0.host.virt.baremetal.driver import CAPABILITIES, BareMetalDriver
-from nova0.host.virt.baremetal.machine import Facts, Machine, MachineError, Payload, PowerAction, poll, step
+from nova0.host.virt.baremetal.machine import (
+    Facts,
+    Machine,
+    MachineError,
+    Payload,
+    PowerAction,
+    TemporaryError,
+    poll,
+    retry,
+    step,
+)
 from nova0.objects.fields import Uuid
 
 T = TypeVar("T")
 API_VERSION = "1.47"  # It added the field automated_clean.
 TIMEOUT_S = (5, 60)  # These limit connecting and reading.
-LOCK_TIMEOUT_S = 30.0  # Ironic answers 409 while it works on a node.
+LOCK_TIMEOUT_S = 30.0
+# Ironic answers 409 while it works on a node, and 503 when it has no free worker. A proxy answers 502 or 504.
+_TEMPORARY = (409, 502, 503, 504)
 SOFT_OFF_TIMEOUT_S = 10  # A soft power-off locks the node, which must not delay a forced one for long.
 OWNER = "nova0_server"  # This key of the node's `extra` equals its instance_uuid if nova0 has deployed it.
 _POWER_TARGETS = {"on": "power on", "off": "power off", "shutdown": "soft power off"}
@@ -89,7 +101,8 @@ class IronicMachine(Machine):
             return node.provision_state == "active"
 
         with step("reserving the node in Ironic"):
-            if self._ours().provision_state != "available":  # This includes a deploy that a restart has interrupted.
+            # A deploy that a restart has interrupted also leaves the node in another state.
+            if retry(self._ours).provision_state != "available":
                 raise MachineError("the node is not available")
         with step("deploying with Ironic"), self.http.share({"image": payload.image}) as share:
             image = {
@@ -105,9 +118,10 @@ class IronicMachine(Machine):
                 "/instance_info": image,
                 "/automated_clean": True,
             }
-            self._send("PATCH", "", [{"op": "add", "path": path, "value": value} for path, value in fields.items()])
+            changes = [{"op": "add", "path": path, "value": value} for path, value in fields.items()]
+            retry(lambda: self._send("PATCH", "", changes))
             drive = base64.b64encode(gzip.compress(payload.config_drive.read_bytes())).decode()
-            self._send("PUT", "/states/provision", {"target": "active", "configdrive": drive})
+            retry(lambda: self._send("PUT", "/states/provision", {"target": "active", "configdrive": drive}))
             poll(is_deployed, CONF.baremetal.deploy_timeout_s)
         self.set_power(on=False)  # Ironic starts the machine, but the server has no start permission yet.
         return 0
@@ -115,17 +129,19 @@ class IronicMachine(Machine):
     def halt(self, server: str) -> None:
         """Ironic refuses power changes during a deploy, and the wipe aborts that deploy."""
         with step("reading the node"):
-            node = self._get("", _Node)
+            node = retry(lambda: self._get("", _Node))
         if node.instance_uuid == server and node.provision_state == "active":
             self.set_power(on=False)
 
     def wipe(self, disks: int) -> None:
-        has_begun = False
+        # A request whose answer was lost may or may not have started the cleaning.
+        is_requested = has_begun = False
 
         def is_clean() -> bool:
-            nonlocal has_begun
+            nonlocal is_requested, has_begun
             node = self._ours()
             state = node.provision_state
+            has_begun = has_begun or (is_requested and state not in _CLEANS)
             if has_begun and state == "available":
                 return True
             if state in _TRANSIENT and not node.maintenance:
@@ -134,10 +150,11 @@ class IronicMachine(Machine):
                 raise self._failure(node)
             if state in _CLEANS:
                 self._send("PATCH", "", [{"op": "add", "path": "/automated_clean", "value": True}])
-                has_begun = True
+                is_requested = True
             elif node.instance_uuid:  # The deploy failed before it began.
                 self._send("PATCH", "", [{"op": "remove", "path": one} for one in ("/instance_uuid", "/instance_info")])
             self._send("PUT", "/states/provision", {"target": _CLEANS.get(state) or _PREPARES[state]})
+            has_begun = is_requested
             return False
 
         with step("cleaning with Ironic"):
@@ -183,14 +200,15 @@ class IronicMachine(Machine):
             except requests.exceptions.SSLError:
                 raise MachineError("the TLS connection to Ironic failed: enrol the node with --ca-file") from None
             except (OSError, ValueError):
-                raise MachineError("Ironic is unreachable") from None
-            if answer.status_code != 409 or time.monotonic() > deadline:
+                raise TemporaryError("Ironic is unreachable") from None
+            if answer.status_code not in _TEMPORARY or time.monotonic() > deadline:
                 break
             gevent.sleep(machine.POLL_INTERVAL_S)
         if answer.status_code == 401:
             raise MachineError("Ironic rejected the user name or password (Keystone is not supported)")
         if answer.status_code >= 300:
-            raise self.error(f"Ironic answered with status {answer.status_code}: {answer.text}")
+            kind = TemporaryError if answer.status_code in _TEMPORARY else MachineError
+            raise self.error(f"Ironic answered with status {answer.status_code}: {answer.text}", kind)
         return answer.content
 
 

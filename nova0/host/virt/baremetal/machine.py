@@ -8,16 +8,18 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated, Literal
+from typing import Annotated, Literal, TypeVar
 
 import gevent
 import msgspec
 
+from nova0.config import CONF
 from nova0.host.virt.baremetal.http_server import HttpServer
 from nova0.objects.fields import Count, Mac, Name, one_line
 from nova0.objects.nodes import Enrolment
 
-POWER_TIMEOUT_S = 45.0
+T = TypeVar("T")
+RETRY_TIMEOUT_S = 30.0
 POLL_INTERVAL_S = 1.0
 MAX_MESSAGE = 500
 
@@ -26,6 +28,10 @@ PowerAction = Literal["on", "off", "shutdown"]
 
 class MachineError(Exception):
     """An action on a machine failed. Tenants may see the message, so it contains no credentials."""
+
+
+class TemporaryError(MachineError):
+    """The BMC or Ironic is unreachable or busy, so the same request may succeed later."""
 
 
 class Facts(msgspec.Struct, frozen=True, kw_only=True):
@@ -82,16 +88,23 @@ class Machine(ABC):
 
     def set_power(self, *, on: bool) -> None:
         """Switch the machine on or off if necessary, and wait until it reports that state."""
-        with step("powering on" if on else "powering off"):
-            if self.is_on() != on:
-                self.request_power("on" if on else "off")
-                poll(lambda: self.is_on() == on, POWER_TIMEOUT_S)
+        is_requested = False
 
-    def error(self, message: str) -> MachineError:
+        def has_state() -> bool:
+            nonlocal is_requested
+            if not is_requested and self.is_on() != on:
+                self.request_power("on" if on else "off")
+            is_requested = True
+            return self.is_on() == on
+
+        with step("powering on" if on else "powering off"):
+            poll(has_state, CONF.baremetal.power_timeout_s)
+
+    def error(self, message: str, kind: type[MachineError] = MachineError) -> MachineError:
         """Return an error for a message that may quote another machine, which may have quoted the password."""
         if self.enrolment.password:
             message = message.replace(self.enrolment.password, "***")
-        return MachineError(one_line(message)[:MAX_MESSAGE])
+        return kind(one_line(message)[:MAX_MESSAGE])
 
 
 @contextmanager
@@ -104,9 +117,27 @@ def step(name: str) -> Iterator[None]:
 
 
 def poll(is_done: Callable[[], bool], timeout_s: float) -> None:
-    """Call `is_done` until it returns True. Raise MachineError after the timeout."""
+    """Call `is_done` until it returns True. A TemporaryError ends the wait only after the timeout."""
     deadline = time.monotonic() + timeout_s
-    while not is_done():
+    while True:
+        try:
+            if is_done():
+                return
+            reason = f"timed out after {timeout_s:g} s"
+        except TemporaryError as error:
+            reason = f"{error} (tried for {timeout_s:g} s)"
         if time.monotonic() > deadline:
-            raise MachineError(f"timed out after {timeout_s:g} s")
+            raise MachineError(reason)
         gevent.sleep(POLL_INTERVAL_S)
+
+
+def retry(action: Callable[[], T]) -> T:
+    """Return the result of `action`, and repeat it after a TemporaryError for up to RETRY_TIMEOUT_S."""
+    results: list[T] = []
+
+    def has_result() -> bool:
+        results.append(action())
+        return True
+
+    poll(has_result, RETRY_TIMEOUT_S)
+    return results[0]

@@ -16,7 +16,7 @@ from gevent.queue import Empty
 from nova0.config import CONF
 from nova0.host.virt.baremetal.driver import CAPABILITIES, BareMetalDriver
 from nova0.host.virt.baremetal.http_server import Share
-from nova0.host.virt.baremetal.machine import Facts, MachineError, Payload, step
+from nova0.host.virt.baremetal.machine import Facts, MachineError, Payload, retry, step
 from nova0.host.virt.baremetal.payload import sha256
 from nova0.host.virt.redfish import boot_iso
 from nova0.host.virt.redfish.bmc import Bmc
@@ -46,7 +46,26 @@ class RedfishMachine(Bmc):
         return self._run(variables, files, CONF.baremetal.deploy_timeout_s, check)
 
     def wipe(self, disks: int) -> None:
-        self._run({"action": "wipe", "min_disks": max(disks, 1)}, {}, CONF.baremetal.wipe_timeout_s, lambda: None)
+        ignored = " ".join(CONF.baremetal.ignored_storage_controllers)
+        variables = {"action": "wipe", "min_disks": max(disks, 1), "ignored_controllers": ignored}
+        self._run(variables, {}, CONF.baremetal.wipe_timeout_s, lambda: None)
+
+    def set_power(self, *, on: bool) -> None:
+        """Select the disk before each start, because some BMCs keep that choice for only one start."""
+        if on:
+            with step("selecting the boot disk"):
+                if not retry(self.is_on):
+                    self.boot_from_disk()
+        super().set_power(on=on)
+
+    def _compare_with_bmc(self, erased: int) -> None:
+        """Fail if the ramdisk has missed a disk. Many BMCs list the drives only while the machine is on."""
+        with step("comparing the erased disks with the BMC's list"):
+            if CONF.baremetal.compare_wipe_with_bmc and (listed := retry(self.count_disks)) > erased:
+                raise MachineError(
+                    f"the BMC lists {listed} disks, but only {erased} were erased: make every drive visible to "
+                    "Linux, for example as part of a RAID volume, or remove it"
+                )
 
     def _run(
         self, variables: dict[str, object], files: dict[str, Path], timeout_s: float, check: Callable[[], None]
@@ -67,8 +86,10 @@ class RedfishMachine(Bmc):
                 try:
                     with step("inserting the virtual CD"):
                         self.insert(f"{medium.url}/boot.iso")
-                    self.set_power(on=True)
+                    super().set_power(on=True)
                     disks = self._wait(job, deadline, check)
+                    if variables["action"] == "wipe":
+                        self._compare_with_bmc(disks)
                 except Exception:
                     with suppress(MachineError):  # The first error is the one to report.
                         self._finish()

@@ -18,7 +18,7 @@ exec >/dev/kmsg 2>&1 # The kernel copies this to both the screen and the serial 
 
 load_drivers() {
   for alias in $(cat /sys/bus/pci/devices/*/modalias /sys/bus/virtio/devices/*/modalias \
-    /sys/bus/scsi/devices/*/modalias 2>/dev/null | sort -u); do
+    /sys/bus/scsi/devices/*/modalias /sys/bus/platform/devices/*/modalias 2>/dev/null | sort -u); do
     for module in $(modules_for "$alias"); do
       [ ! -e "$module" ] || { insmod "$module"; rm "$module"; }
     done

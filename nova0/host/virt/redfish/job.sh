@@ -1,5 +1,6 @@
 # The job that the deploy ramdisk runs. The agent prepends action, min_disks and, for a deploy, image_bytes,
-# image_sha256 and config_sha256. The function load_drivers and nova0_url come from init.sh.
+# image_sha256 and config_sha256, or for a wipe, ignored_controllers. The function load_drivers and nova0_url come from
+# init.sh.
 set -o pipefail
 CONFIG_SECTORS=131072 # The config drive's partition has 64 MiB.
 
@@ -20,7 +21,7 @@ fail() {
 
 # Print "SECTORS NAME" for each disk, smallest first.
 list_disks() {
-  for path in /sys/block/sd* /sys/block/nvme* /sys/block/vd*; do
+  for path in /sys/block/sd* /sys/block/nvme* /sys/block/vd* /sys/block/mmcblk? /sys/block/mmcblk??; do
     if [ -b "/dev/${path##*/}" ] && [ "$(cat "$path/size")" != 0 ]; then echo "$(cat "$path/size") ${path##*/}"; fi
   done | sort -n
 }
@@ -37,6 +38,21 @@ find_disks() {
     sleep 3
   done
   fail "found $count disks, but expected $min_disks"
+}
+
+# Print the storage controllers that have no driver, because their disks are missing from list_disks.
+list_unsupported_controllers() {
+  for path in /sys/bus/pci/devices/*; do
+    id=$(cut -c3- "$path/vendor"):$(cut -c3- "$path/device")
+    case " $ignored_controllers " in *" $id "*) continue ;; esac
+    case $(cat "$path/class") in
+      0x0102*) ;; # This is a floppy controller.
+      0x01* | 0x0805*) # These classes are mass storage and SD or eMMC.
+        for device in "$path" "$path"/virtio*; do
+          if [ -d "$device" ] && [ ! -e "$device/driver" ]; then echo "${path##*/} ($id)"; fi
+        done ;;
+    esac
+  done
 }
 
 # Download a file to a disk at an offset in sectors, and compare its checksum.
@@ -87,6 +103,12 @@ wipe() {
   failed=
   for writer in $writers; do wait "${writer%:*}" || failed="$failed ${writer#*:}"; done
   [ -z "$failed" ] || fail "cannot erase$failed:"
+
+  step "checking the storage controllers"
+  unsupported=$(list_unsupported_controllers)
+  [ -z "$unsupported" ] ||
+    fail "the ramdisk has no driver for" $unsupported", so disks may not be erased: run 'nova0 node build' again"
+  [ "$(list_disks)" = "$disks" ] || fail "a disk has appeared or disappeared during the wipe"
 }
 
 while sleep 10; do send alive; done &
