@@ -11,6 +11,7 @@ from msgspec import Meta
 from nova0.objects.fields import Cidr4, Count, Ipv4, Line, Mac, Name, PathPart, Uuid, Word
 
 CLASS_PREFIX = "CUSTOM_BAREMETAL_"
+VIRTUAL_ONLY_PROPERTY = "nova0_virtual_only"  # An image with the value "true" has no drivers for physical machines.
 NodeClass = Annotated[str, Meta(pattern=rf"\A{CLASS_PREFIX}[A-Z0-9_]+\Z", max_length=255)]
 # The pattern excludes credentials, because the URL is shown and logged.
 NodeUrl = Annotated[str, Meta(pattern=r"\Ahttps?://[A-Za-z0-9_.:\[\]-]+(/[A-Za-z0-9_.:~%/-]*)?\Z", max_length=1024)]

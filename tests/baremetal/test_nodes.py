@@ -15,13 +15,16 @@ from nova0.controller.compute import driver_support
 from nova0.controller.db.compute_tables import FaultRow
 from nova0.controller.errors import Unimplemented
 from nova0.controller.hosts import fence_command
+from nova0.controller.image import distributions
 from nova0.controller.image.catalogue import ref, register_file
 from nova0.controller.network.physical.needs import Needs
 from nova0.controller.scheduler.filters.driver_filter import DriverFilter
+from nova0.host.image import debian
 from nova0.host.virt import capabilities
 from nova0.host.virt.baremetal.http_server import HttpServer
 from nova0.mesh.errors import NotAllowed
 from nova0.objects.errors import DriverError, ImageUnusable, NoSpace, NotSupported
+from nova0.objects.image import ImageRef
 from nova0.objects.network.topology import FixedIpv4, Port
 from nova0.objects.states import PowerState, VmState
 from nova0.rpcapi.compute import ComputeAPI
@@ -149,6 +152,15 @@ def test_a_qcow2_image_is_written_raw(driver, tmp_path):
 def test_an_image_without_a_partition_table_is_refused_before_a_node_is_touched(driver):
     with pytest.raises(ImageUnusable, match="checking the image: it has no partition table"):
         deploy(driver, bytes(4096))
+    assert (states(driver), HARDWARE["1"].disk) == (["available"], b"old data")
+
+
+def test_an_image_without_drivers_for_physical_machines_is_refused_before_a_node_is_touched(driver):
+    for properties in (distributions.DISTRIBUTIONS["debian"].properties, debian.MACHINE_PROPERTIES):
+        image = ImageRef(id="i", name="debian", size=1, sha512="", disk_format="raw", properties=properties)
+        instance = an_instance(flavor=FLAVOR, image=image)
+        with pytest.raises(ImageUnusable, match=r"no drivers for physical machines.*nova0 image add debian-generic"):
+            driver.define(instance, disks_of(instance, driver.state_dir))
     assert (states(driver), HARDWARE["1"].disk) == (["available"], b"old data")
 
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 
 from nova0.objects.architecture import AARCH64, DEBIAN_NAMES, X86_64
+from nova0.objects.nodes import VIRTUAL_ONLY_PROPERTY
 
 MIN_RAM_MB = 256  # A guest with less memory cannot run cloud-init.
 MAX_TEXT_BYTES = 4 << 20  # The limit for a directory listing or a checksum file.
@@ -47,8 +48,10 @@ class Distribution:
     size_mb: int  # about
     codes: dict[str, str] = field(default_factory=dict)  # version -> the release's other name
     architectures: tuple[str, ...] = (X86_64, AARCH64)
+    properties: dict[str, str] = field(default_factory=dict)  # These add to the usual image properties or replace them.
 
 
+_DEBIAN_CODES = {"13": "trixie", "12": "bookworm", "11": "bullseye"}
 DISTRIBUTIONS = {
     "almalinux": Distribution(
         title="AlmaLinux",
@@ -94,14 +97,27 @@ DISTRIBUTIONS = {
     ),
     "debian": Distribution(
         title="Debian",
-        versions=("13", "12", "11"),
+        versions=tuple(_DEBIAN_CODES),
         site="https://cloud.debian.org",
         folder="/images/cloud/{code}/latest/",
         image="debian-{version}-genericcloud-{debian_arch}.qcow2",
         sums="SHA512SUMS",
         user="debian",
         size_mb=340,
-        codes={"13": "trixie", "12": "bookworm", "11": "bullseye"},
+        codes=_DEBIAN_CODES,
+        properties={VIRTUAL_ONLY_PROPERTY: "true"},
+    ),
+    "debian-generic": Distribution(
+        title="Debian with drivers for physical machines",
+        versions=tuple(_DEBIAN_CODES),
+        site="https://cloud.debian.org",
+        folder="/images/cloud/{code}/latest/",
+        image="debian-{version}-generic-{debian_arch}.qcow2",
+        sums="SHA512SUMS",
+        user="debian",
+        size_mb=430,
+        codes=_DEBIAN_CODES,
+        properties={"os_distro": "debian"},
     ),
     "fedora": Distribution(
         title="Fedora",
@@ -183,7 +199,7 @@ def locate(name: str, mirror: str | None, arch: str, read: Callable[[str], str])
         "os_admin_user": entry.user,
         "architecture": arch,
     }
-    return Release(url=base + image, checksum=checksum, properties=properties)
+    return Release(url=base + image, checksum=checksum, properties=properties | entry.properties)
 
 
 def filled(entry: Distribution, version: str, arch: str = X86_64) -> tuple[str, str, str]:

@@ -25,11 +25,12 @@ from nova0.host.image.tiny.packages import CannotBuild
 from nova0.objects import instant
 from nova0.objects.architecture import canonical
 from nova0.objects.capabilities import CONTAINER
+from nova0.objects.nodes import VIRTUAL_ONLY_PROPERTY
 from nova0.system import atomic_file
 
 USER = "debian"
 PROPERTIES = {"os_distro": "debian", "os_admin_user": USER, "architecture": "x86_64"}
-MACHINE_PROPERTIES = PROPERTIES | {instant.PROTOCOL_PROPERTY: instant.PROTOCOL}
+MACHINE_PROPERTIES = PROPERTIES | {instant.PROTOCOL_PROPERTY: instant.PROTOCOL, VIRTUAL_ONLY_PROPERTY: "true"}
 PACKAGES = (
     "linux-image-cloud-amd64", "grub-pc-bin", "grub-common", "systemd-sysv", "dbus", "udev", "systemd-resolved",
     "netplan.io", "isc-dhcp-client", "cloud-init", "cloud-guest-utils", "fdisk", "openssh-server", "qemu-guest-agent",

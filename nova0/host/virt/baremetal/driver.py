@@ -20,7 +20,7 @@ from nova0.objects.capabilities import EXTERNAL, VM, Capabilities, Operation
 from nova0.objects.errors import ImageUnusable, InstanceNotFound, NoSpace, NotSupported
 from nova0.objects.host import HostState, Trouble
 from nova0.objects.instance import Instance
-from nova0.objects.nodes import CLASS_PREFIX, NodeState, requested_class
+from nova0.objects.nodes import CLASS_PREFIX, VIRTUAL_ONLY_PROPERTY, NodeState, requested_class
 from nova0.objects.states import PowerState
 from nova0.system.threads import offload
 
@@ -94,6 +94,11 @@ class BareMetalDriver(Driver):
             raise NotSupported(f"{self.host}: the flavor must have one extra spec resources:{CLASS_PREFIX}NAME=1")
         if len(instance.ports) > 1:
             raise NotSupported(f"{self.host}: the {self.name} driver supports only one port for each server")
+        if instance.image_properties.get(VIRTUAL_ONLY_PROPERTY, "").lower() == "true":
+            raise ImageUnusable(
+                f"{self.host}: the image has no drivers for physical machines ({VIRTUAL_ONLY_PROPERTY}=true): "
+                "use another one, such as that of `nova0 image add debian-generic`"
+            )
         try:
             disks.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             with tempfile.TemporaryDirectory(dir=disks.directory) as work:
