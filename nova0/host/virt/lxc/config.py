@@ -11,7 +11,9 @@ IDS = 65536  # Each container has this many user and group IDs.
 # only inside the private mount namespace of each container.
 LXC_PATH = "/run/nova0-lxc"
 CGROUPS = Path("/sys/fs/cgroup")
+APPARMOR_ENABLED = Path("/sys/module/apparmor/parameters/enabled")
 CONTROLLERS = ("cpu", "memory", "pids")
+SECCOMP_PROFILE = Path("/usr/share/lxc/config/common.seccomp")
 CPU_PERIOD_US = 100_000
 PROCESSES_PER_MB, MAX_PROCESSES = 8, 32768
 # A failing hook makes lxc-start exit instead of rebooting. start.sh then runs again, and reads the current ports.
@@ -25,6 +27,21 @@ def missing_controllers(cgroups: Path = CGROUPS) -> list[str]:
     return [name for name in CONTROLLERS if not (cgroups / name / "tasks").exists()]
 
 
+def has_apparmor() -> bool:
+    """Return whether the kernel enforces AppArmor, by the test that LXC itself uses."""
+    try:
+        return APPARMOR_ENABLED.read_text().startswith("Y")
+    except OSError:
+        return False
+
+
+def confinement() -> str:
+    """Return the settings that depend on how LXC was built. An LXC without AppArmor rejects every key for it."""
+    # systemd sandboxes its services with mounts that are denied without allow_nesting.
+    apparmor = "lxc.apparmor.profile = generated\nlxc.apparmor.allow_nesting = 1\n" if has_apparmor() else ""
+    return f"lxc.seccomp.profile = {SECCOMP_PROFILE}\n{apparmor}"
+
+
 def text(instance: Instance, first_id: int, cgroups: Path = CGROUPS) -> str:
     """Return the configuration. It includes none of the machine's defaults, because those may add a bridge."""
     settings = [
@@ -36,15 +53,12 @@ def text(instance: Instance, first_id: int, cgroups: Path = CGROUPS) -> str:
         ("pty.max", 1024),
         # These have no effect in a user namespace. Without them, systemd skips the units that would fail.
         ("cap.drop", "mac_admin mac_override sys_module sys_rawio sys_time"),
-        ("seccomp.profile", "/usr/share/lxc/config/common.seccomp"),
-        ("apparmor.profile", "generated"),
-        ("apparmor.allow_nesting", 1),  # systemd sandboxes its services with mounts that are otherwise denied.
         ("environment", "product_name=OpenStack Nova"),  # cloud-init selects its data source by this variable.
         ("hook.version", 1),
         ("hook.post-stop", _REBOOT_HOOK),
         *_limits(instance, cgroups),
     ]
-    return "".join(f"lxc.{name} = {value}\n" for name, value in settings)
+    return "".join(f"lxc.{name} = {value}\n" for name, value in settings) + confinement()
 
 
 def _limits(instance: Instance, cgroups: Path) -> list[tuple[str, object]]:

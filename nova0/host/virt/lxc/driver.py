@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import re
 import socket
+import tempfile
 from collections.abc import Iterable
 from contextlib import suppress
 from itertools import count
@@ -16,6 +17,7 @@ from pathlib import Path
 from typing import ClassVar
 
 from nova0.disk_image import layout
+from nova0.drivers.findings import Look
 from nova0.host.virt.driver import GuestDisks, disk_name
 from nova0.host.virt.lxc import config
 from nova0.host.virt.supervised import machine
@@ -57,6 +59,7 @@ class LxcDriver(SupervisedDriver):
     )
     packages: ClassVar[dict[str, str]] = {
         "lxc-start": "lxc",
+        "lxc-info": "lxc",
         "mke2fs": "e2fsprogs",
         "mount": "mount",
         "setpriv": "util-linux",
@@ -74,6 +77,20 @@ class LxcDriver(SupervisedDriver):
             )
         if not Path("/dev/loop-control").exists():
             raise DriverError(f"{self.host}: the disks of containers need loop devices: run modprobe loop")
+        if config.has_apparmor() and Look(self.state_dir).program("apparmor_parser") is None:
+            raise DriverError(f"{self.host}: AppArmor is enabled, so LXC needs apparmor_parser: install apparmor")
+        if not config.SECCOMP_PROFILE.exists():
+            raise DriverError(f"{self.host}: {config.SECCOMP_PROFILE} is missing: install LXC's common configuration")
+        with tempfile.TemporaryDirectory() as directory:
+            Path(directory, "sample").mkdir()
+            atomic_file.write(Path(directory, "sample/config"), config.confinement(), sync=False)
+            try:
+                machine.run("lxc-info", "--lxcpath", directory, "--name", "sample", "--config", "lxc.seccomp.profile")
+            except DriverError as error:
+                raise DriverError(
+                    f"{self.host}: LXC rejects the confinement of containers ({error.message}): install an LXC that "
+                    f"was built with seccomp{' and AppArmor' if config.has_apparmor() else ''}"
+                ) from None
 
     def open(self) -> list[str]:
         notes = super().open()

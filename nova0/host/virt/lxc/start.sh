@@ -23,7 +23,11 @@ if [ $number = 0 ]; then set -- -s lxc.net.0.type=empty; fi
 
 rm -f reboot
 status=0
-# If LXC finds newuidmap, it requires an entry in /etc/subuid even for root.
+# If LXC finds newuidmap, it requires an entry in /etc/subuid even for root. PATH hides the program, except where
+# the sbin directories are links to bin. There, a mount in this private namespace hides it.
+for program in /usr/sbin/newuidmap /usr/sbin/newgidmap /sbin/newuidmap /sbin/newgidmap; do
+    if [ -x $program ]; then mount --bind /dev/null $program; fi
+done
 setpriv --pdeathsig KILL env PATH=/usr/sbin:/sbin "$(command -v lxc-start)" \
     --foreground --lxcpath "$lxcpath" --name "$name" --rcfile "$PWD/config" "$@" || status=$?
 # LXC does not report this cause. find is used because it does not follow the guest's symbolic links.

@@ -1,0 +1,47 @@
+"""The lxc driver writes only settings that this machine supports, and checks what a start needs."""
+
+import shutil
+
+import pytest
+
+from nova0.drivers.findings import Look
+from nova0.host.virt.lxc import config
+from nova0.host.virt.lxc.driver import LxcDriver
+from nova0.objects.errors import DriverError
+from tests.unit.virt.driver_contract import an_instance
+
+needs_lxc = pytest.mark.skipif(not shutil.which("lxc-info"), reason="needs LXC: apt-get install lxc")
+
+
+@pytest.fixture
+def apparmor(tmp_path, monkeypatch):
+    monkeypatch.setattr(config, "APPARMOR_ENABLED", tmp_path / "enabled")
+    return tmp_path / "enabled"
+
+
+@pytest.mark.parametrize(("state", "keys"), [(None, 0), ("N\n", 0), ("Y\n", 2)])
+def test_the_apparmor_settings_are_written_only_if_the_kernel_enforces_them(apparmor, state, keys):
+    if state:
+        apparmor.write_text(state)
+    text = config.text(an_instance(), 1 << 30)
+    assert text.count("lxc.apparmor.") == keys and "lxc.seccomp.profile" in text
+
+
+@needs_lxc
+@pytest.mark.root
+def test_the_check_requires_the_parser_where_apparmor_is_enabled(apparmor, tmp_path, monkeypatch):
+    find = Look.program
+    monkeypatch.setattr(Look, "program", lambda self, name: None if name == "apparmor_parser" else find(self, name))
+    driver = LxcDriver("lab1", "c1", tmp_path)
+    driver.check()
+    apparmor.write_text("Y\n")
+    with pytest.raises(DriverError, match="needs apparmor_parser: install apparmor"):
+        driver.check()
+
+
+@needs_lxc
+@pytest.mark.root
+def test_the_check_has_lxc_parse_the_settings(tmp_path, monkeypatch):
+    monkeypatch.setattr(config, "confinement", lambda: "lxc.apparmor.allow_nesting = 7\n")
+    with pytest.raises(DriverError, match="LXC rejects the confinement of containers"):
+        LxcDriver("lab1", "c1", tmp_path).check()
