@@ -130,6 +130,8 @@ class Directory:
         with closing(connection):
             connection.request(method, f"/folder/{quote(self._name)}/{quote(file)}?{query}", body, headers)
             with connection.getresponse() as response:
+                if response.status == http.HTTPStatus.UNAUTHORIZED:
+                    raise Failure(f"vCenter ended the session during {method} {self.path(file)}: try again")
                 if response.status >= 300 and (method, response.status) != ("GET", http.HTTPStatus.NOT_FOUND):
                     raise Failure(
                         f"vCenter answered {method} {self.path(file)} with status {response.status}: check the "

@@ -54,7 +54,8 @@ class Session:
                 httpConnectionTimeout=TIMEOUT_S,
                 connectionPoolTimeout=MAX_IDLE_S,
             )
-            self.content = vim.ServiceInstance("ServiceInstance", self._stub).RetrieveContent()
+            self._service = vim.ServiceInstance("ServiceInstance", self._stub)
+            self.content = self._service.RetrieveContent()
             self._log_in()
 
     def close(self) -> None:
@@ -127,7 +128,9 @@ class Session:
 
     def read(self, ref: Any, *paths: str) -> Properties:
         """Return properties of one managed object. An unset property is None."""
-        return self.collect(ref, (), type(ref), *paths)[0]
+        if not (found := self.collect(ref, (), type(ref), *paths)):
+            raise Failure(f"vCenter returned no properties of {ref._moId}: try again")
+        return found[0]
 
     def collect(self, start: Any, route: Sequence[tuple[type, str]], kind: type, *paths: str) -> list[Properties]:
         """Return properties of the objects of one kind that are reached by following a route of properties."""
@@ -140,15 +143,23 @@ class Session:
             objectSet=[query.ObjectSpec(obj=start, skip=bool(route), selectSet=onward)],
             propSet=[query.PropertySpec(type=kind, pathSet=list(paths))],
         )
+        if not (objects := self.call(self._retrieve, spec=spec)):  # A session that has timed out gives no fault here.
+            self._renew()
+            objects = self.call(self._retrieve, spec=spec)
         return [
             dict.fromkeys(paths) | {one.name: one.val for one in found.propSet} | {"ref": found.obj}
-            for found in self.call(self._retrieve, spec=spec)
+            for found in objects
         ]
 
     def https(self) -> tuple[http.client.HTTPSConnection, dict[str, str]]:
         """Return a new connection for a file transfer, and the headers that authenticate it."""
+        self._renew()  # An upload cannot be repeated after its body has been sent.
         connection = http.client.HTTPSConnection(*self._address, timeout=TIMEOUT_S, context=self._tls)
         return connection, {"Cookie": self._stub.cookie.partition(";")[0]}
+
+    def _renew(self) -> None:
+        """Log in again if the session has expired. CurrentTime is the cheapest call that needs a session."""
+        self.call(self._service.CurrentTime)
 
     def _retrieve(self, spec: Any) -> list[Any]:
         from pyVmomi import vmodl
