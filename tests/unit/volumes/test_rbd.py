@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import json
 import os
 import signal
@@ -262,3 +263,10 @@ def test_doctor_names_what_is_wrong(cluster, option, tmp_path):
     option("volume_backends", [f"a:rbd:{cluster.argument}"])
     assert not backends.findings("lab1", False, Look(tmp_path))
     assert "ceph-common" in backends.findings("lab1", False, Look(tmp_path, path=str(tmp_path)))[0].remedy
+
+
+def test_a_key_type_that_ceph_does_not_allow_is_refused(cluster):
+    pool = access.CephPool.of(cluster.argument)
+    assert pool.ask("new_key_type") == dataclasses.replace(pool, key_type="aes").ask("new_key_type") == "aes"
+    with pytest.raises(VolumeError, match="does not allow the key type aes256k: choose aes"):
+        dataclasses.replace(pool, key_type="aes256k").ask("new_key_type")

@@ -30,16 +30,20 @@ class CephPool:
     pool: str
     conf: str = "/etc/ceph/ceph.conf"
     user: str = "admin"
+    key_type: str = ""  # The cluster's preferred type is the default for the keys of attachments and copies.
 
     @classmethod
     def of(cls, argument: str) -> CephPool:
         """Raises ValueError."""
-        pool, conf, user, *more = [*argument.split(":"), "", ""]
-        found = cls(pool, conf or cls.conf, user.removeprefix("client.") or cls.user)
+        pool, conf, user, key_type, *more = [*argument.split(":"), "", "", ""]
+        found = cls(pool, conf or cls.conf, user.removeprefix("client.") or cls.user, key_type)
+        is_valid = not any(more) and os.path.isabs(found.conf) and key_type in ("", "aes", "aes256k")
         with contextlib.suppress(msgspec.ValidationError):
-            if not any(more) and os.path.isabs(found.conf) and msgspec.convert([pool, found.user], list[PathPart]):
+            if is_valid and msgspec.convert([pool, found.user], list[PathPart]):
                 return found
-        raise ValueError(f"{argument!r} is not a valid Ceph pool: use NAME:rbd:POOL[:/PATH/ceph.conf[:USER]]")
+        raise ValueError(
+            f"{argument!r} is not a valid Ceph pool: use NAME:rbd:POOL[:/PATH/ceph.conf[:USER[:KEY_TYPE]]]"
+        )
 
     def ask(
         self,
@@ -50,7 +54,7 @@ class CephPool:
         within_s: float = WITHIN_S,
         **arguments: Any,
     ) -> Any:
-        """A method of client.Volume, or `look`. Raises VolumeError, VolumeNotFound, NoSpace, Stale."""
+        """Call a method of client.Volume or client.Ceph. Raise VolumeError, VolumeNotFound, NoSpace or Stale."""
         request = {"action": action, "volume": volume_id, "generation": generation, "arguments": arguments}
         command = ["setpriv", "--pdeathsig=KILL", PYTHON, "-I", str(CLIENT)]
         pipe = subprocess.PIPE

@@ -42,7 +42,8 @@ class Refused(Exception):
 
 
 class Ceph:
-    def __init__(self, pool: str, conf: str, user: str) -> None:
+    def __init__(self, pool: str, conf: str, user: str, key_type: str = "") -> None:
+        self.key_type = key_type
         limits = {"client_mount_timeout": CONNECT_S, "rados_mon_op_timeout": ANSWER_S, "rados_osd_op_timeout": ANSWER_S}
         quiet = {"log_file": "", "admin_socket": "", "rbd_cache": "false"}
         settings = {name: str(value) for name, value in (limits | quiet).items()}
@@ -86,10 +87,21 @@ class Ceph:
         caps = [f"allow rwx object_prefix rbd_header.{image['id']}"]
         caps += [f"allow {'rx' if read_only else 'rwx'} object_prefix {image['data']}."]
         caps += [f"allow rx pool={self.pool} object_prefix {one}" for one in (f"rbd_id.{image['name']}", "rbd_info")]
-        made = self.ask(
-            "auth get-or-create", entity=f"client.{user}", caps=["mon", MONITOR_CAPS, "osd", ", ".join(caps)]
-        )
-        return str(made[0]["key"])
+        arguments: dict[str, Any] = {"entity": f"client.{user}", "caps": ["mon", MONITOR_CAPS, "osd", ", ".join(caps)]}
+        if self.key_type:
+            self.new_key_type()  # An older monitor would ignore the argument.
+            arguments["key_type"] = self.key_type
+        return str(self.ask("auth get-or-create", **arguments)[0]["key"])
+
+    def new_key_type(self) -> str:
+        """Return the type of the keys that nova0 creates. Ceph has only aes before 19.2.6 and 20.2.4."""
+        monitors = self.ask("mon dump")
+        allowed = [one["name"] for one in monitors.get("auth_allowed_ciphers", [{"name": "aes"}])]
+        if self.key_type and self.key_type not in allowed:
+            raise Refused(
+                "VolumeError", f"Ceph does not allow the key type {self.key_type}: choose {' or '.join(allowed)}"
+            )
+        return str(self.key_type or monitors.get("auth_preferred_cipher", {"name": "aes"})["name"])
 
     def capacity(self) -> tuple[int, int]:
         """Bytes in all and free: as a manager has counted, else of all OSDs that are up."""
@@ -363,7 +375,7 @@ def _answer(command: str, code: int, output: bytes, words: str) -> Any:
 def serve(request: dict[str, Any]) -> Any:
     ceph, arguments = Ceph(**request["ceph"]), request["arguments"]
     if request["volume"] is None:
-        return ceph.look(**arguments)
+        return getattr(ceph, request["action"])(**arguments)
     volume = Volume(ceph, request["volume"])
     with contextlib.nullcontext() if request["generation"] is None else volume.alone(request["generation"]):
         return getattr(volume, request["action"])(**arguments)

@@ -1,5 +1,5 @@
-"""Volumes as raw images in a pool of Ceph: `NAME:rbd:POOL[:CONF[:USER]]`. All that is known of them is in Ceph
-(client.py), so any host that names the pool can go on with them.
+"""Volumes as raw images in a pool of Ceph: `NAME:rbd:POOL[:CONF[:USER[:KEY_TYPE]]]`. All that is known of them is in
+Ceph (client.py), so any host that names the pool can go on with them.
 
 New bytes go into a new image, which then becomes the volume. An earlier image goes with the last of its snapshots.
 """
@@ -24,6 +24,7 @@ from nova0.host.disk import overlay
 from nova0.host.guests.locks import Locks
 from nova0.host.volumes import storage_daemon
 from nova0.host.volumes.driver import GIB, Check, Image, Machine, VolumeDriver
+from nova0.host.volumes.rbd import key_types
 from nova0.host.volumes.rbd.access import PYTHON, CephPool, Converter
 from nova0.objects.errors import DriverError, ImageUnusable, NoSpace, Stale, VolumeError
 from nova0.objects.fields import one_line
@@ -66,6 +67,7 @@ class RbdVolumeDriver(VolumeDriver):
                 raise ValueError(f"{ceph.conf} does not exist: copy it and the user's keyring from a Ceph node")
             if not found and os.path.exists(PYTHON):
                 ceph.ask("look", seen=[], within_s=LOOK_S)
+                found += key_types.findings(ceph.ask("new_key_type", within_s=LOOK_S), look)
         except (ValueError, VolumeError, NoSpace) as error:
             what, _, remedy = str(getattr(error, "message", error)).rpartition(": ")
             found.append(Finding("volumes", WARNING, what, remedy))
