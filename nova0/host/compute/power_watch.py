@@ -12,7 +12,6 @@ from nova0.host.compute.disk_errors import DiskErrors
 from nova0.host.guests.guests import Guests
 from nova0.host.virt.driver import GuestEvent
 from nova0.mesh.errors import MeshError
-from nova0.objects.states import GUEST_POWERED_OFF
 from nova0.rpcapi.conductor import ConductorAPI
 
 LOG = logging.getLogger(__name__)
@@ -20,13 +19,12 @@ MOST = 1000  # events waiting; beyond it the minute's comparison tells instead
 
 
 class PowerWatch:
-    """Listens to the driver of `guests`. An event during an operation only wakes that operation: its
-    answer carries the state."""
+    """Listens to the driver of `guests`. An event during an operation only wakes that operation, whose
+    answer carries the state. A guest that powers itself off is always reported."""
 
     def __init__(self, guests: Guests) -> None:
         self._guests = guests
         self._waiting: Queue = Queue()
-        self._powered_off: set[str] = set()  # These guests shut down outside an operation, and are not reported yet.
         self._disk_errors = DiskErrors(guests, self._waiting.put)
         self._greenlet: gevent.Greenlet | None = None
 
@@ -48,17 +46,29 @@ class PowerWatch:
             event.uuid
         ):  # the copy of its disk may have filled the host
             self._disk_errors.look_after(event.uuid)
+        is_own_decision = self._note_cause(event)
         # A guest that is exiting looks damaged to the periodic check, which then often holds its lock.
         ended_during_check = event.kind in ("stopped", "crashed") and self._guests.locks.is_only_checked(event.uuid)
-        if (ended_during_check or not self._guests.locks.held(event.uuid)) and self._waiting.qsize() < MOST:
-            (self._powered_off.add if event.by_guest else self._powered_off.discard)(event.uuid)
+        is_news = is_own_decision or ended_during_check or not self._guests.locks.held(event.uuid)
+        if is_news and self._waiting.qsize() < MOST:
             self._waiting.put(event.uuid)
+
+    def _note_cause(self, event: GuestEvent) -> bool:
+        """Return whether the guest has powered itself off unasked, and remember that until it starts again.
+
+        The controller ignores a report during one of its operations, so each reconciliation repeats the cause.
+        """
+        guests, uuid = self._guests, event.uuid
+        if event.kind not in ("started", "stopped", "crashed"):
+            return False
+        is_own_decision = event.by_guest and uuid not in guests.asked_to_shut_down
+        guests.asked_to_shut_down.discard(uuid)
+        (guests.powered_off.add if is_own_decision else guests.powered_off.discard)(uuid)
+        return is_own_decision
 
     def _tell(self) -> None:
         while True:
             uuid = self._waiting.get()
-            reason = GUEST_POWERED_OFF if uuid in self._powered_off else ""
-            self._powered_off.discard(uuid)
             try:
                 found = self._guests.driver.find(uuid)
                 if found is not None and found.disk_error:
@@ -67,7 +77,7 @@ class PowerWatch:
                 if now.by_person or uuid in self._guests.lease.cut or self._guests.lease.has_ended_for(uuid):
                     continue  # the comparison that follows says whose wish it was, or starts it again
                 conductor: ConductorAPI = self._guests.conductor()
-                conductor.power_changed(uuid, now.generation, now.power_state, now.reason or reason)
+                conductor.power_changed(uuid, now.generation, now.power_state, now.reason)
             except MeshError as error:
                 LOG.info(
                     "%s: power state of %s not reported (%s): the next reconciliation will report it",

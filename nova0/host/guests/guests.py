@@ -35,7 +35,7 @@ from nova0.objects.fields import one_line
 from nova0.objects.host import GuestInfo, HeldGuest, Trouble
 from nova0.objects.instance import Instance, storage_of
 from nova0.objects.network.topology import Port
-from nova0.objects.states import PowerState
+from nova0.objects.states import GUEST_POWERED_OFF, PowerState
 from nova0.rpcapi.conductor import ConductorAPI
 from nova0.system.threads import let_others
 
@@ -73,6 +73,8 @@ class Guests:
         self.incoming: dict[str, Incoming] = {}  # by uuid
         self.outgoing: dict[str, Outgoing] = {}
         self.paused_for_backup: set[str] = set()  # These guests are reported as running.
+        self.asked_to_shut_down: set[str] = set()  # The next power-off of these guests is not their own decision.
+        self.powered_off: set[str] = set()  # These guests have powered themselves off since their last start.
         self._overtaking: dict[str, int] = {}  # uuid -> generation of a delete or hard reboot that waits for its lock
         self._waiters: dict[str, set[Event]] = {}
 
@@ -148,6 +150,10 @@ class Guests:
         by_person = bool(record and record.by_person and (state == PowerState.RUNNING if record.run else state in OFF))
         if by_person and not reason:
             reason = f"{'stopped' if state in OFF else 'started'} locally by an operator"
+        if reason:
+            reason = one_line(f"{self.host}: {reason}")[:MOST_REASON]
+        elif state in OFF and uuid in self.powered_off and record and record.run:
+            reason = GUEST_POWERED_OFF
         return GuestInfo(
             uuid=uuid,
             generation=max(self.records.highest(uuid), found.generation if found and record is None else 0),
@@ -155,7 +161,7 @@ class Guests:
             started_at=record.started_at if record and state not in OFF else None,
             host=self.host,
             leased=bool(record and record.leased),
-            reason=one_line(f"{self.host}: {reason}")[:MOST_REASON] if reason else "",
+            reason=reason,
             by_person=by_person,
             disk=record.instance.disk if record else "",
         )

@@ -41,6 +41,7 @@ def remove(guests: Guests, uuid: str) -> None:
     guests.outgoing.pop(uuid, None)
     guests.driver.remove(uuid)  # raises: nothing is taken from under a guest that may still run
     instant.forget(guests.driver, uuid)
+    guests.powered_off.discard(uuid)
     failed: list[str] = []
     try:
         if record:

@@ -106,6 +106,7 @@ def shut_down(guests: Guests, uuid: str, generation: int, shutdown_timeout_s: fl
         left_s = give_up - time.monotonic()
         if left_s <= 0 or state != PowerState.RUNNING:
             return False
+        guests.asked_to_shut_down.add(uuid)
         guests.driver.shut_down(uuid)
         guests.wait_until_off(uuid, generation, time.monotonic() + min(left_s, ASK_AGAIN_S))
     return True

@@ -10,10 +10,11 @@ import pytest
 from msgspec.structs import replace
 
 from nova0.host.operations import power_off
+from nova0.host.virt.driver import GuestEvent
 from nova0.mesh.errors import BadArguments
 from nova0.objects.errors import DriverError, InstanceNotFound, Stale, StartRefused
 from nova0.objects.network.topology import in_piece
-from nova0.objects.states import PowerState
+from nova0.objects.states import GUEST_POWERED_OFF, PowerState
 from tests.unit.host.lab import a_view, an_instance
 from tests.waiting import wait_until
 
@@ -370,6 +371,32 @@ def test_a_guest_that_stops_during_a_health_check_is_reported(lab, host, running
     host.upkeep.look()
     wait_until(lambda: lab.conductor.changes)
     assert lab.conductor.changes == [(running.uuid, 1, PowerState.CRASHED)]
+
+
+def power_off_inside(host, uuid):
+    """Stop a guest with the event that a real driver sends when the guest's operating system powers it off."""
+    on_event, host.driver.on_event = host.driver.on_event, lambda event: None
+    host.driver.cut_power(uuid)
+    host.driver.on_event = on_event
+    on_event(GuestEvent(uuid=uuid, kind="stopped", by_guest=True))
+
+
+def test_a_guest_that_powers_itself_off_during_other_work_is_reported_with_that_cause(lab, host, compute, running):
+    with host.guests.locks.hold(running.uuid):  # A backup or a snapshot holds the lock for a long time.
+        power_off_inside(host, running.uuid)
+        wait_until(lambda: lab.conductor.changes, timeout_s=10)
+    assert lab.conductor.changes == [(running.uuid, 1, PowerState.SHUTDOWN)]
+    assert host.guests.info(running.uuid).reason == GUEST_POWERED_OFF  # Each reconciliation sends this.
+    compute.start(running.uuid, 1)
+    host.driver.cut_power(running.uuid)
+    assert host.guests.info(running.uuid).reason == ""
+
+
+def test_a_requested_shutdown_is_not_the_decision_of_the_guest(host, running, monkeypatch):
+    """A soft reboot whose start fails must not terminate an instance."""
+    monkeypatch.setattr(host.driver, "shut_down", lambda uuid: power_off_inside(host, uuid))
+    assert power_off.shut_down(host.guests, running.uuid, 1, 60)
+    assert host.guests.info(running.uuid).reason == ""
 
 
 @pytest.mark.covers("S002")
