@@ -25,6 +25,7 @@ from nova0.system import atomic_file
 log = logging.getLogger(__name__)
 
 OPTIONS = "host-options.json"  # below state_path
+RECORDS = "instances-records"
 MEET_S = 3.0  # how long a starting host waits for a controller before it says it is ready
 
 
@@ -55,6 +56,9 @@ class HostProcess:
     def start(self) -> None:
         """Open driver and networks, say hello to the mesh, then wait a moment for a controller."""
         if self.machine is not None:
+            if not (node_options.state_dir() / RECORDS).exists() and not _remembered_options():
+                # If the first start fails, this file distinguishes its state from that of an earlier version.
+                atomic_file.write(node_options.state_dir() / OPTIONS, "[]\n", 0o644)
             self.notes += self.machine.open()
             remember_options(self.machine)
             agents: dict[str, Any] = {agent.topic: agent for agent in self.machine.agents()}
@@ -108,8 +112,10 @@ def remember_options(machine: ComputeHost) -> None:
 def made_with_options() -> list[dict[str, Any]]:
     """As `remember_options` wrote them; what a state of an earlier version was made with is asked of the options."""
     remembered = _remembered_options()
-    if remembered or not (node_options.state_dir() / "instances-records").exists():  # no host ever ran here
+    if remembered or not (node_options.state_dir() / RECORDS).exists():  # no host ever ran here
         return remembered
+    if (node_options.state_dir() / OPTIONS).exists() and not (node_options.state_dir() / "libvirt").exists():
+        return []  # Every start has failed, and none has left a libvirtd.
     network_driver = "linux" if (node_options.state_dir() / "networks").exists() else "none"
     return [{"compute_driver": CONF.compute_driver, "network_driver": network_driver}]
 

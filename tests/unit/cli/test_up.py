@@ -393,6 +393,21 @@ def test_a_port_in_use_is_said_and_nothing_is_made(box):
     assert not (one.state / "mesh").exists() and not one.clouds.exists()
 
 
+def test_destroy_needs_no_hypervisor_after_a_first_start_has_failed(box, tmp_path):
+    one = box("failed")
+    (tmp_path / "broken_driver.py").write_text(
+        "from nova0.host.virt.fake import FakeDriver\n"
+        "from nova0.objects.errors import DriverError\n"
+        "class Broken(FakeDriver):\n"
+        "    def open(self):\n"
+        "        raise DriverError('the hypervisor is broken')\n"
+    )
+    words = ("up", "--daemon", "--driver", "broken_driver:Broken", "--port", str(one.port))
+    assert "the hypervisor is broken" in one.run(*words, code=1, PYTHONPATH=str(tmp_path)).stderr
+    one.run("destroy", "--purge", "--yes", NOVA0_LIBVIRT__CONNECTION_URI=f"qemu+unix:///system?socket={tmp_path}/none")
+    assert not one.state.exists()
+
+
 def test_a_state_directory_of_another_says_what_to_do(box):
     one = box("other")
     one.state.write_text("a file")
