@@ -169,3 +169,31 @@ def test_port_bindings_and_floating_ip_pools_are_paged(cloud):
     for path, key in ((f"ports/{port['id']}/bindings", "host"), ("floatingip_pools", "subnet_id")):
         [first] = result(cloud.admin.get(f"{V2}/{path}?limit=1"))
         assert first not in result(cloud.admin.get(f"{V2}/{path}?limit=1&marker={first[key]}"))
+
+
+def test_an_update_to_the_mtu_0_selects_the_default(cloud):
+    path = f"{V2}/networks/{make_network(cloud.demo, mtu=1300)['id']}"
+    assert result(cloud.demo.put(path, {"network": {"mtu": 0}}))["mtu"] == make_network(cloud.demo)["mtu"] == 1450
+    refused(cloud.demo.put(path, {"network": {"mtu": 20}}), 400, "less than the minimum")
+
+
+def test_the_subnets_of_an_external_network_agree_with_the_extension(cloud):
+    assert cloud.demo.get(f"{V2}/extensions/subnet-external-network").ok
+    outside = make_subnet(cloud.admin, make_network(cloud.admin, **{"router:external": True}), "198.51.100.128/25")
+    inside = make_inside(cloud.demo, "10.35.0.0/24")[1]
+    listed = {one["id"]: one["router:external"] for one in result(cloud.demo.get(f"{V2}/subnets"))}
+    for subnet, is_external in ((outside, True), (inside, False)):
+        shown = result(cloud.demo.get(f"{V2}/subnets/{subnet['id']}"))
+        assert subnet["router:external"] is shown["router:external"] is listed[subnet["id"]] is is_external
+
+
+def test_image_requests_ignore_unknown_keys(cloud):
+    http, unknown = cloud.demo, {"unknown": "value"}
+    image = http.post("/image/v2/images", {"disk_format": "raw", "container_format": "bare"}).json()
+    path = f"/image/v2/images/{image['id']}"
+    assert http("PUT", f"{path}/stage", data=b"data", headers={"Content-Type": "application/octet-stream"}).ok
+    assert http.post(f"{path}/import", {"method": {"name": "glance-direct"} | unknown} | unknown).status_code == 202
+    assert "unknown" not in http.get(f"{path}/tasks").text
+    assert http.post(f"{path}/members", {"member": cloud.admin.project_id} | unknown).status_code == 200
+    answer = cloud.admin.put(f"{path}/members/{cloud.admin.project_id}", {"status": "accepted"} | unknown)
+    assert answer.status_code == 200

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.formats import validation as v
@@ -17,18 +19,25 @@ _IMPORT = v.obj(
             {"name": v.NAME, "uri": v.or_null(URL | {"minLength": 0})}
             | dict.fromkeys(("glance_image_id", "glance_region", "glance_service_interface"), v.or_null(v.TEXT)),
             ["name"],
+            extra=True,
         ),
         "stores": {"type": ["array", "null"], "maxItems": 16, "items": v.NAME},
         "all_stores": _FLAG,
         "all_stores_must_succeed": _FLAG,
     },
     ["method"],
+    extra=True,  # Glance ignores unknown keys.
 )
+
+
+def _known(given: dict[str, Any], schema: dict[str, Any]) -> dict[str, Any]:
+    """Drop the unknown keys, so that the task does not store unchecked values."""
+    return {key: value for key, value in given.items() if key in schema["properties"]}
 
 
 @route("POST", "/images/<image_id>/import", needs="member", success=202, body=_IMPORT, returns=None)
 def start(request: Request, image_id: str) -> Answer:
-    body = request.body
+    body = _known(request.body, _IMPORT) | {"method": _known(request.body["method"], _IMPORT["properties"]["method"])}
     service.start(
         request,
         image_id,

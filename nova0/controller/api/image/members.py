@@ -12,8 +12,8 @@ from nova0.controller.formats import validation as v
 from nova0.controller.formats.times import iso_z
 from nova0.controller.image.service import members as service
 
-_ADD = v.obj({"member": v.NAME}, ["member"])
-_DECIDE = v.obj({"status": {"enum": ["pending", "accepted", "rejected"]}, "member": v.NAME}, ["status"])
+_ADD = v.obj({"member": v.NAME}, ["member"], extra=True)
+_DECIDE = v.obj({"status": {"enum": ["pending", "accepted", "rejected"]}, "member": v.NAME}, ["status"], extra=True)
 _FIELDS = {
     "image_id": object,
     "member_id": object,

@@ -32,7 +32,7 @@ _CHANGEABLE = {
     "admin_state_up": TRUTH,
     "shared": TRUTH,
     "port_security_enabled": TRUTH,
-    "mtu": {"type": "integer", "minimum": service.MIN_MTU, "maximum": 9000},
+    "mtu": {"type": "integer", "minimum": 0, "maximum": 9000},  # 0 selects the default.
     "router:external": TRUTH,
     "is_default": TRUTH,
     "dns_domain": v.TEXT,
@@ -42,7 +42,6 @@ _CREATE = v.obj(
     _CHANGEABLE
     | listing.OWNED
     | {
-        "mtu": {"type": "integer", "minimum": 0, "maximum": 9000},  # 0 selects the default.
         "availability_zone_hints": {"type": "array", "maxItems": 1, "items": {"enum": ["nova"]}},
         "provider:network_type": v.missing("network types other than vxlan, flat and vlan", *segments.TYPES),
         "provider:physical_network": v.or_null({"type": "string", "maxLength": 64}),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 from nova0.controller.api.network import if_match, listing
@@ -13,7 +14,12 @@ from nova0.controller.formats import validation as v
 from nova0.controller.network import resources, sharing
 from nova0.controller.network.service import subnets as service
 
-RESOURCE = resources.SUBNET
+RESOURCE = replace(
+    resources.SUBNET,
+    extensions={
+        "subnet-external-network": ("Subnets of external networks", "Members see them, and router:external marks them.")
+    },
+)
 _POOL = v.obj({"start": v.IP, "end": v.IP}, ["start", "end"])
 _ROUTE = v.obj({"destination": v.CIDR, "nexthop": v.IP}, ["destination", "nexthop"])
 _MODE = {"enum": ["slaac", "dhcpv6-stateless", "dhcpv6-stateful", None]}
@@ -74,9 +80,20 @@ _SUBNET_RESPONSE = {
 }
 
 
-def view(row: SubnetRow) -> dict[str, Any]:
+def views(rows: list[SubnetRow]) -> list[dict[str, Any]]:
+    """Return the views of subnets. The caller must be in a transaction."""
+    external = {row.id for row in NetworkRow.select(NetworkRow.id).where(NetworkRow.external)}
+    return [_view(row, row.network_id in external) for row in rows]
+
+
+def _views(request: Request, *rows: SubnetRow) -> list[dict[str, Any]]:
+    return request.store.read(lambda: views(list(rows)))
+
+
+def _view(row: SubnetRow, is_external: bool) -> dict[str, Any]:
     return listing.common(row) | {
         "network_id": row.network_id,
+        "router:external": is_external,
         "ip_version": row.ip_version,
         "cidr": row.cidr,
         "gateway_ip": row.gateway_ip,
@@ -100,12 +117,12 @@ def _shared(request: Request) -> Any:
 def index(request: Request) -> dict[str, Any]:
     selected = service.visible(request)
     attributes = _FILTERS | {"shared": listing.whether(_shared(request))}
-    return listing.page(request, "subnets", selected, attributes, lambda rows: map(view, rows))
+    return listing.page(request, "subnets", selected, attributes, views)
 
 
 @route("GET", "/subnets/<id>", needs="reader", query=listing.FIELDS, returns={"subnet": object})
 def show(request: Request, id: str) -> dict[str, Any]:
-    return {"subnet": listing.only_fields(request, view(service.get(request, id)))}
+    return {"subnet": listing.only_fields(request, _views(request, service.get(request, id))[0])}
 
 
 @route("POST", "/subnets", needs="member", success=201, takes=listing.body("subnet", _CREATE, "subnets"))
@@ -113,14 +130,14 @@ def create(request: Request) -> dict[str, Any]:
     items, many = listing.wanted(request, "subnet", _CREATE, "subnets")
 
     created = service.create(request, *(listing.parse(service.SubnetSpec, item) for item in items))
-    return listing.answer_created("subnet", "subnets", [view(one) for one in created], many)
+    return listing.answer_created("subnet", "subnets", _views(request, *created), many)
 
 
 @route("PUT", "/subnets/<id>", needs="member", takes=listing.body("subnet", _UPDATE), returns=_SUBNET_RESPONSE)
 def update(request: Request, id: str) -> dict[str, Any]:
     [item], _ = listing.wanted(request, "subnet", _UPDATE, fixed=_CREATE)
     changes = listing.parse(service.SubnetChanges, item, dns_nameservers=[], host_routes=[])
-    return {"subnet": view(service.update(request, id, changes, precondition=if_match.of(request)))}
+    return {"subnet": _views(request, service.update(request, id, changes, precondition=if_match.of(request)))[0]}
 
 
 @route("DELETE", "/subnets/<id>", needs="member", success=204)

@@ -13,6 +13,7 @@ from nova0.controller.db.network_tables import NetworkRow
 from nova0.controller.hosts import host_records
 from nova0.controller.network import addresses, allocation
 from nova0.controller.network.extensions import ipv6
+from nova0.controller.network.wireguard import underlay
 from nova0.objects.host import Carries, lacking
 from nova0.objects.network.topology import Segment
 
@@ -67,6 +68,13 @@ def columns(kind: str | None, physical: str | None, number: int | None, mtu: int
         message = f"Unable to create the flat network. Physical network {physical} is in use."
         raise errors.Conflict(message, "FlatNetworkInUse")
     return {"physical_network": physical, "vlan": number or 0, "mtu": mtu or min(MTU, most)}
+
+
+def default_mtu(network: NetworkRow) -> int:
+    """Return the MTU that an existing network gets for the value 0."""
+    if not (name := network.physical_network):
+        return int(underlay.network_mtu() or NetworkRow.mtu.default)
+    return min([MTU, *(one.physical_networks.get(name, MTU) for one in _reported().values())])
 
 
 def check_mtu(network: NetworkRow) -> None:

@@ -85,8 +85,7 @@ def create(caller: Caller, *specs: NetworkSpec) -> list[Network]:
 
 def insert(caller: Caller, spec: NetworkSpec) -> NetworkRow:
     spec = structs.replace(spec, mtu=spec.mtu or None)  # 0 selects the default.
-    if or_default(spec.mtu, MIN_MTU) < MIN_MTU:
-        raise errors.BadRequest(f"mtu: {spec.mtu} is less than the minimum of {MIN_MTU}.", "InvalidInput")
+    _check_minimum_mtu(or_default(spec.mtu, MIN_MTU))
     _check_admin_attributes(caller, spec)
     project_id = access.owner(caller, spec.project_id, spec.tenant_id)
     quotas.check(resources.NETWORK, project_id)
@@ -124,6 +123,8 @@ def update(caller: Caller, id: str, spec: NetworkChanges, *, precondition: Preco
         for key, value in values.items():
             setattr(row, key, value)
         if "mtu" in values:
+            row.mtu = row.mtu or segments.default_mtu(row)
+            _check_minimum_mtu(row.mtu)
             segments.check_mtu(row)
         row.qos_policy_id = qos_policies.resolve(caller, spec.qos_policy_id, row.qos_policy_id)
         if any(subnet.ip_version == 6 for subnet in allocation.subnets_of(id)):
@@ -179,6 +180,11 @@ def _values(spec: NetworkChanges) -> dict[str, Any]:
     columns = ("name", "description", "mtu", "admin_state_up", "shared", "port_security_enabled")
     domain = {"dns_domain": dns.checked_domain(spec.dns_domain)} if spec.dns_domain is not None else {}
     return spec.given(*columns) | domain
+
+
+def _check_minimum_mtu(mtu: int) -> None:
+    if mtu < MIN_MTU:
+        raise errors.BadRequest(f"mtu: {mtu} is less than the minimum of {MIN_MTU}.", "InvalidInput")
 
 
 def check_mtu_for_ipv6(row: NetworkRow) -> None:
