@@ -45,10 +45,11 @@ print(json.dumps({
 
 @dataclass(frozen=True)
 class Release:
-    """A released commit. Both releases so far call themselves version 0.1.0."""
+    """A released commit. The first two releases both call themselves version 0.1.0."""
 
     name: str
     commit: str
+    version: str = "0.1.0"
 
     def source(self) -> Path:
         """Return a directory with the release's code and tests, and extract it from git history on first use.
@@ -87,7 +88,8 @@ class Release:
 
 PREVIEW = Release("1954956", "19549560f93d3e2f7df79d69bd810a1c1436c1da")
 V0_1_0 = Release("954b4249", "954b4249b2e4dd97250eadd087d4b70a52cafd5d")
-RELEASES = (PREVIEW, V0_1_0)
+V0_2_0 = Release("a8923956", "a89239567cf73dd06e585e3463fd77c6025aa7eb", "0.2.0.dev0")
+RELEASES = (PREVIEW, V0_1_0, V0_2_0)
 
 
 class Environment:
@@ -114,7 +116,7 @@ class Environment:
             if entry.name != "__pycache__":
                 (package / entry.name).symlink_to(entry)
         (package / "agents").symlink_to(source / "agents")
-        version = "0.1.0" if release else nova0.__version__
+        version = release.version if release else nova0.__version__
         (dist_info / "METADATA").write_text(f"Metadata-Version: 2.1\nName: nova0\nVersion: {version}\n")
         groups = _entry_points(source / "setup.py")
         sections = ["\n".join([f"[{group}]", *points]) for group, points in groups.items()]

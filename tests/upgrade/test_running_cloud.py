@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
@@ -20,18 +21,21 @@ from tests.upgrade.released_cloud import (
     is_running,
     running,
 )
-from tests.upgrade.releases import PREVIEW, V0_1_0
+from tests.upgrade.releases import PREVIEW, V0_1_0, V0_2_0, Release
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.once
+UNKNOWN_TOPIC = re.compile(r"offers .?replica")  # The upgrade guide describes this warning of release 0.1.0.
 
 
 @pytest.mark.covers("S080", "S092", "S212")
-def test_a_host_of_0_1_0_works_with_the_new_controller_until_it_is_upgraded(tmp_path: Path) -> None:
-    with running(V0_1_0, tmp_path) as cloud:
+@pytest.mark.parametrize("release", [V0_1_0, V0_2_0], ids=lambda release: release.name)
+def test_an_old_host_works_with_the_new_controller_until_it_is_upgraded(release: Release, tmp_path: Path) -> None:
+    with running(release, tmp_path) as cloud:
         admin = cloud.user("admin")
         servers = [cloud.boot_on(admin, f"on-{host}", host) for host in ("lab1", "lab2")]
         before, old_host = cloud.told(), cloud.pids("lab2")
+        known = complaints(cloud)
 
         upgrade(cloud, "lab1")
         cloud.wait_for_hosts()
@@ -39,10 +43,13 @@ def test_a_host_of_0_1_0_works_with_the_new_controller_until_it_is_upgraded(tmp_
         assert {node: (agent["status"], agent["version"], agent["protocol"]) for node, agent in agents.items()} == {
             "lab1/controller": ("up", nova0.__version__, 1),
             "lab1/host": ("up", nova0.__version__, 1),
-            "lab2/host": ("up", "0.1.0", 1),
+            "lab2/host": ("up", release.version, 1),
         }
         use_host(cloud, admin, "lab2")
         assert cloud.pids("lab2") == old_host
+        assert [one for one in complaints(cloud) - known if not (release is V0_1_0 and UNKNOWN_TOPIC.search(one))] == []
+        if release is V0_1_0:
+            assert "upgrade nova0 on lab2" in cloud.run("lab1", "standby", "add", "lab2").stderr
 
         upgrade(cloud, "lab2")
         verify_upgraded(cloud, admin, servers, before, ASKED)
@@ -87,6 +94,16 @@ def test_a_host_of_1954956_is_incompatible_until_it_is_upgraded(tmp_path: Path) 
         upgrade(cloud, "lab2")
         cloud.gone(admin, doomed)
         verify_upgraded(cloud, admin, servers, before, ASKED_OF_PREVIEW)
+
+
+def complaints(cloud: ReleasedCloud) -> set[str]:
+    """Return the errors in the logs of both machines, and what their `nova0 doctor` warns about."""
+    found = set()
+    for machine in ("lab1", "lab2"):
+        found |= {line for line in cloud.logs(machine).splitlines() if " ERROR " in line}
+        findings = json.loads(cloud.run(machine, "doctor", "--json").stdout)
+        found |= {f"{one['subject']}: {one['found']}" for one in findings if one["level"] != "ok"}
+    return found
 
 
 def upgrade(cloud: ReleasedCloud, machine: str) -> None:
