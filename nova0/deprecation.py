@@ -3,12 +3,24 @@
 from __future__ import annotations
 
 import functools
+import os
 import sys
 import warnings
 from collections.abc import Callable
 from typing import Any, TypeVar, cast
 
 F = TypeVar("F", bound=Callable[..., Any])
+
+
+COMPAT_VARIABLE = "NOVA0_COMPAT"
+
+
+def wants_release_0_1() -> bool:
+    """Return whether NOVA0_COMPAT selects the behaviour of release 0.1. Raise ValueError for an unknown value."""
+    value = os.environ.get(COMPAT_VARIABLE, "")
+    if value not in ("", "0.1"):
+        raise ValueError(f"{COMPAT_VARIABLE}={value!r} is not supported: set it to 0.1, or unset it")
+    return bool(value)
 
 
 class DeprecatedNameWarning(FutureWarning):

@@ -63,7 +63,7 @@ def warn_duplicate_name(name: str) -> None:
     """Warn that `launch` creates a second server with this name."""
     warn_user(
         f"a server named {name!r} already exists; reusing a name is deprecated, because other commands then need "
-        "the server's ID"
+        "the server's ID. Use --if-missing to create a server only if its name is free"
     )
 
 

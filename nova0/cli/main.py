@@ -11,7 +11,7 @@ import os
 import sys
 from types import ModuleType
 
-from nova0 import __version__
+from nova0 import __version__, deprecation
 from nova0.cli import commands, terminal
 from nova0.cli.failure import Failure, NoCloud
 from nova0.cli.parser import ABOUT, COMPLETION, Parser
@@ -108,6 +108,11 @@ def _main(argv: list[str] | None) -> int:
         from nova0.cli import completing
 
         return completing.answer(words[1:], verbs, lambda verb: build_parser(discover(verb)))
+    try:
+        deprecation.wants_release_0_1()
+    except ValueError as error:
+        terminal.complain(str(error))
+        return EXIT_USAGE
     words = _without_deprecated(words, verbs)
     verb = _verb(words)
     parser = build_parser(discover(verb if verb in verbs else None))

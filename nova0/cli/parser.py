@@ -46,6 +46,19 @@ ABOUT = {  # verbs that are nothing without a second word
     "store": "Reconcile or copy the controller's database",
     "volume": "Manage volumes",
 }
+# A newer flag begins like each of these flags. Their abbreviations still work, down to the one given here.
+KEPT_ABBREVIATIONS = {
+    "nova0 class add": {"--expires": "--e"},
+    "nova0 doctor": {"--fake": "--f", "--help": "--h"},
+    "nova0 image add": {"--user": "--u"},
+    "nova0 image build": {"--config-file": "--c"},
+    "nova0 join": {"--config-file": "--c"},
+    "nova0 launch": {"--config-file": "--c", "--debug": "--d", "--instant": "--i", "--wait-ready": "--w"},
+    "nova0 resize": {"--debug": "--d"},
+    "nova0 restore": {"--debug": "--d"},
+    "nova0 store accept": {"--config-file": "--c", "--debug": "--d"},
+    "nova0 up": {"--ephemeral": "--e", "--host": "--ho", "--join": "--j"},
+}
 COMPLETION = (
     'To enable shell completion, add `eval "$(nova0 completion bash)"` to ~/.bashrc. For zsh and fish, see '
     "`nova0 completion --help`."
@@ -126,6 +139,11 @@ class Parser(argparse.ArgumentParser):
                 of.error(f"unknown option {wrong}" + (f": did you mean {close}?" if close else ""))
             of.error(f"unexpected arguments: {' '.join(left)}")
         return found
+
+    def _get_option_tuples(self, option_string: str) -> Any:
+        """Return the flags that an abbreviation may mean. An older flag wins over those that made it ambiguous."""
+        matches, kept = super()._get_option_tuples(option_string), KEPT_ABBREVIATIONS.get(self.prog, {})
+        return [one for one in matches if one[1] in kept and option_string.startswith(kept[one[1]])] or matches
 
     def _check_value(self, action: argparse.Action, value: Any) -> None:
         if action.choices is None or value in action.choices:

@@ -12,6 +12,8 @@ import tempfile
 from pathlib import Path
 from typing import Any, Self
 
+from nova0.deprecation import wants_release_0_1
+
 MEMORY = "/dev/shm"  # noqa: S108 - the folder in it is made by mkdtemp
 MEMORY_LEAST_BYTES = 256 << 20  # a container's has 64 MiB, which is what the store keeps free of images
 READY_WITHIN_S = 60.0
@@ -29,10 +31,14 @@ class EphemeralCloud:
     It ends, and its files go, also when this process is killed, unless it is `detached`: then on SIGTERM alone.
     """
 
-    def __init__(self, port: int = 0, *, detached: bool = False, hosts: int = 1) -> None:
+    def __init__(
+        self, port: int = 0, *, detached: bool = False, hosts: int = 1, external_network: bool | None = None
+    ) -> None:
+        """`external_network` adds the network `public` and a router. By default it does, unless NOVA0_COMPAT is 0.1."""
         if not 1 <= hosts <= MAX_HOSTS:
             raise ValueError(f"hosts must be between 1 and {MAX_HOSTS}, not {hosts}")
         self._port, self._detached, self._hosts = port, detached, hosts
+        self._external_network = not wants_release_0_1() if external_network is None else external_network
         self._token = ""
         self.process: subprocess.Popen[bytes] | None = None
         self.facts: dict[str, Any] = {}  # what `nova0 up --ephemeral --json` prints
@@ -131,7 +137,7 @@ class EphemeralCloud:
 
     def _run(self) -> dict[str, Any]:
         owner = 0 if self._detached else os.getpid()
-        arguments = (self.folder, self._port, owner, self._hosts)
+        arguments = (self.folder, self._port, owner, self._hosts, int(self._external_network))
         command = [sys.executable, "-P", "-m", "nova0.cli.ephemeral", *map(str, arguments)]
         with open(self.folder / "log", "ab") as log:
             self.process = subprocess.Popen(

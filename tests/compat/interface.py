@@ -71,7 +71,7 @@ def _is_compatible(key: str, before: Any, after: Any) -> bool:
     """Return whether a property may change like this. An absent property is None."""
     if before == after:
         return True
-    if key in ("required", "abstract"):  # Obligations of the user may only shrink.
+    if key in ("required", "abstract", "taken"):  # Obligations of the user may only shrink.
         return set(after or ()) <= set(before or ())
     if key in ("bases", "allow"):
         return set(before or ()) <= set(after or ())

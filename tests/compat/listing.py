@@ -78,9 +78,25 @@ def commands(parser: argparse.ArgumentParser, command: str = "nova0") -> Entries
         elif not isinstance(action, argparse._HelpAction):
             required += [action.option_strings[0]] * action.required
             yield from ((f"flag {command} {flag}", _values(action)) for flag in action.option_strings)
+    yield from abbreviations(parser, command)
     for group in parser._mutually_exclusive_groups:
         required += [" or ".join(action.dest for action in group._group_actions)] * group.required
     yield f"command {command}", _present(arguments=arguments or None, required=required or None)
+
+
+def abbreviations(parser: argparse.ArgumentParser, command: str) -> Entries:
+    """List the shortest abbreviation of each flag as its length, and the longer ones that are other flags."""
+    flags = parser._option_string_actions
+    for flag in (one for one in flags if one.startswith("--")):
+        length, taken = len(flag), []
+        while length > 3:
+            if (shorter := flag[: length - 1]) in flags:
+                taken.append(shorter)
+            elif [match[1] for match in parser._get_option_tuples(shorter)] != [flag]:
+                break
+            length -= 1
+        if length + len(taken) < len(flag):
+            yield f"abbreviation {command} {flag}", _present(min=length, taken=taken or None)
 
 
 def _values(action: argparse.Action) -> Properties:

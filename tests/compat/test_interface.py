@@ -63,6 +63,8 @@ def command(arguments: dict[str, dict[str, Any]], name: str = "launch") -> listi
         ({"image": {}}, {}, "the argument image was removed"),
         ({"image": {"nargs": "?"}}, {"image": {}}, "the argument image: values changed"),
         ({"image": {}, "name": {}}, {"name": {}, "image": {}}, "the argument image was moved"),
+        ({"--debug": {}}, {"--debug": {}, "--disk": {}}, "abbreviation nova0 launch --debug: min changed"),
+        ({"--wait-ready": {}}, {"--wait-ready": {}, "--wait": {}}, "abbreviation nova0 launch --wait-ready"),
         ({}, {"--key": {}, "image": {"nargs": "?"}}, ""),
         ({"image": {}}, {"source": {"nargs": "?"}}, ""),
         ({"--role": {"choices": "a"}}, {"--role": {"choices": "ab"}}, ""),

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from nova0.cli.failure import Failure
 from nova0.controller.identity.class_list import NAME_RULE, QUOTAS, ClassList, Student, is_name, parse
+from nova0.deprecation import wants_release_0_1
 from nova0.system import user_text
 
 __all__ = ["NAME_RULE", "QUOTAS", "ClassList", "Student", "is_name", "read"]
@@ -15,7 +16,7 @@ MAX_BYTES = 1 << 20
 def read(path: Path, encoding: str | None = None) -> ClassList:
     """Parse a CSV file. Raises Failure, which names the file and the lines that are wrong."""
     try:
-        return parse(user_text.read(path, encoding, MAX_BYTES))
+        return parse(user_text.read(path, encoding, MAX_BYTES), groups_share_projects=not wants_release_0_1())
     except OSError as error:
         raise Failure(f"{path}: {error.strerror}", code=2) from None
     except user_text.TextError as error:

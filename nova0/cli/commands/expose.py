@@ -55,6 +55,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.operations import moving
     from nova0.cli.output import say, show_json, show_table
     from nova0.cli.servers import servers
+    from nova0.deprecation import wants_release_0_1
 
     if args.rm and not args.server:
         raise Failure("--rm requires a server: `nova0 expose` lists them", code=2)
@@ -68,7 +69,8 @@ def run(args: argparse.Namespace) -> int:
     given = {"server_id": server.get("id"), "port": port, "host_port": host_port, "host": args.host}
     wanted = {key: value for key, value in given.items() if value}
     if port and not args.rm:
-        made = cloud.post("nova0", "/exposed-ports", {"exposed_port": wanted | {"add_rule": True}})["exposed_port"]
+        rule = {} if wants_release_0_1() else {"add_rule": True}
+        made = cloud.post("nova0", "/exposed-ports", {"exposed_port": wanted | rule})["exposed_port"]
         if args.json:
             show_json(made)
             return 0

@@ -22,6 +22,9 @@ creates the template. A server that cannot be cloned boots normally, and the com
 --spare adds a paused clone to the project's warm pool instead of starting a server. A later --instant launch with the
 same image, flavor and network takes that clone, and the pool gets a new one.
 
+If a server already has NAME, the command warns and creates a second one. With --if-missing, it reports the existing
+server instead, without comparing or changing it.
+
 Choosing a host requires the admin role. If OS_CLOUD is not set, --host uses the `nova0-admin` credentials to create the
 server in your project, with a copy of your public key.
 
@@ -37,9 +40,13 @@ Example:
 import argparse
 import sys
 import time
+from typing import TYPE_CHECKING
 
 from nova0.cli import number
 from nova0.cli.servers import sizes
+
+if TYPE_CHECKING:
+    from nova0.cli.cloud.cloud import Cloud
 
 JSON = True
 
@@ -49,6 +56,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
         "image", nargs="?", metavar="IMAGE", help="image name or ID (optional if only one image exists)"
     )
     parser.add_argument("name", nargs="?", metavar="NAME", help="name of the new server (default: generated)")
+    parser.add_argument("--if-missing", action="store_true", help="do nothing if a server named NAME exists")
     parser.add_argument("--container", action="store_true", help="start a container instead of a virtual machine")
     parser.add_argument("--instant", action="store_true", help="clone the server from a booted template")
     parser.add_argument("--spare", action="store_true", help="add a paused clone to the warm pool")
@@ -81,14 +89,21 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli import terminal
     from nova0.cli.cloud import networks
     from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
     from nova0.cli.output import Progress, show_json
     from nova0.cli.servers import host_view, instant, launching, provisioning, servers
+    from nova0.deprecation import wants_release_0_1
 
+    if args.if_missing and not args.name:
+        raise Failure("--if-missing needs a NAME: use `nova0 launch IMAGE NAME --if-missing`", code=2)
+    args.wait = args.wait and not wants_release_0_1()  # In that release, --wait abbreviated --wait-ready.
     cloud = Cloud.of(args)
+    if args.if_missing and servers.called(cloud, args.name):
+        return _report_existing(cloud, args)
     progress = Progress(quiet=args.json)
     try:
-        server_id, image = launching.create(cloud, args, allow_duplicate=True, progress=progress)
+        server_id, image = launching.create(cloud, args, allow_duplicate=not wants_release_0_1(), progress=progress)
     except BaseException:
         progress.end()
         raise
@@ -126,7 +141,7 @@ def run(args: argparse.Namespace) -> int:
     if args.json:
         stages = {stage: round(seconds, 2) for stage, seconds in progress.stages}
         shown = {"id": server_id, "name": args.name, "status": server["status"], "addresses": addresses}
-        show_json({**shown, "lan_address": lan_address, "stages": stages, "instant": is_clone})
+        show_json({**shown, "lan_address": lan_address, "stages": stages, "instant": is_clone, "created": True})
     elif args.no_wait:
         print(f"{args.name} is being created: see `nova0 ps`")
     elif args.spare:
@@ -140,4 +155,24 @@ def run(args: argparse.Namespace) -> int:
         if servers.is_pretended(cloud, server_id):
             then = ": simulated, no real guest is running"
         print(f"{args.name} is ready{where} after {progress.elapsed():.1f} s{then}")
+    return 0
+
+
+def _report_existing(cloud: "Cloud", args: argparse.Namespace) -> int:
+    """Report the server that --if-missing has found. A server whose creation has failed is an error."""
+    from nova0.cli.cloud import networks
+    from nova0.cli.failure import Failure
+    from nova0.cli.output import say, show_json
+    from nova0.cli.servers import servers
+
+    server = servers.find(cloud, args.name)
+    if server["status"] == "ERROR":
+        raise Failure(f"{args.name} already exists, but is in ERROR: see `nova0 show {servers.typed(args.name)}`")
+    if args.json:
+        lan_address = networks.lan_address(server, networks.required_lan(cloud)) if args.lan else None
+        shown = {"id": server["id"], "name": args.name, "status": server["status"]}
+        shown |= {"addresses": servers.addresses(server), "lan_address": lan_address}
+        show_json({**shown, "stages": {}, "instant": None, "created": False})
+    else:
+        say(f"{args.name} already exists and is {server['status']}: nothing was created")
     return 0

@@ -46,6 +46,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
         metavar="N",
         help="with --ephemeral: number of simulated hosts (default: 1)",
     )
+    parser.add_argument(
+        "--external-network",
+        action=argparse.BooleanOptionalAction,
+        help="with --ephemeral: create the external network `public` and a router (default: yes)",
+    )
     parser.add_argument("--json", action="store_true", help="with --ephemeral: print one line of JSON")
     parser.add_argument(
         "--port",
@@ -84,6 +89,8 @@ def run(args: argparse.Namespace) -> int:
         from nova0.cli.ephemeral import up
 
         return up.up(args)
+    if args.external_network is not None:
+        raise Failure("--external-network and --no-external-network require --ephemeral", code=2)
     if args.port == 0 or args.json or args.hosts:
         raise Failure(
             f"{'--json' if args.json else '--hosts' if args.hosts else '--port 0'} requires --ephemeral", code=2

@@ -1,4 +1,4 @@
-"""The process of an ephemeral cloud, as `nova0.testing` starts it: FOLDER PORT OWNER [HOSTS].
+"""The process of an ephemeral cloud, as `nova0.testing` starts it: FOLDER PORT OWNER [HOSTS [EXTERNAL_NETWORK]].
 
 It prints one line of JSON: its facts, or {"error": ...}. It ends on SIGTERM, or when its parent is not the process
 OWNER any more (0: never), and removes FOLDER.
@@ -20,12 +20,12 @@ from nova0.system import monkey
 LOOK_S = 0.2  # whether its owner is still there
 
 
-def main(folder: Path, port: int, owner: int, hosts: int = 1) -> None:
+def main(folder: Path, port: int, owner: int, hosts: int = 1, external_network: int = 1) -> None:
     if not folder.name.startswith("nova0-ephemeral-") or os.listdir(folder) != ["log"]:
         sys.exit(f"{folder} was not made for an ephemeral cloud: use `nova0 up --fake --ephemeral`")
     code, out = 1, os.fdopen(os.dup(1), "w")  # standard output will lead into the log
     try:
-        _serve(folder, port, owner, hosts, out)
+        _serve(folder, port, owner, hosts, bool(external_network), out)
         code = 0
     except Exception as error:  # noqa: BLE001 - for who started it: the log goes with the folder
         print(json.dumps({"error": str(error) or repr(error)}), file=out, flush=True)
@@ -37,7 +37,7 @@ def main(folder: Path, port: int, owner: int, hosts: int = 1) -> None:
             os._exit(code)
 
 
-def _serve(folder: Path, port: int, owner: int, hosts: int, out: TextIO) -> None:
+def _serve(folder: Path, port: int, owner: int, hosts: int, external_network: bool, out: TextIO) -> None:
     gc.disable()  # imports make little garbage
     for driver in ("psycopg", "psycopg2"):  # peewee would load them if they are installed, which is slow.
         sys.modules[driver] = None  # type: ignore[assignment]
@@ -58,7 +58,7 @@ def _serve(folder: Path, port: int, owner: int, hosts: int, out: TextIO) -> None
         from nova0.processes.ephemeral.process import EphemeralProcess
 
     process = EphemeralProcess(folder, port, hosts)
-    facts = _seeded(folder, process.url)
+    facts = _seeded(folder, process.url, external_network)
     process.ready()
     gc.freeze()
     gc.enable()
@@ -67,7 +67,7 @@ def _serve(folder: Path, port: int, owner: int, hosts: int, out: TextIO) -> None
         continue
 
 
-def _seeded(folder: Path, url: str) -> dict[str, Any]:
+def _seeded(folder: Path, url: str, external_network: bool) -> dict[str, Any]:
     """Give it what `nova0 up` gives a new cloud, but for a key, and a clouds.yaml. Returns its facts."""
     import gevent
 
@@ -86,7 +86,8 @@ def _seeded(folder: Path, url: str) -> dict[str, Any]:
     seed.rules(demo)
     aws_environment = aws.environment(demo)
     image.get()
-    seed.external_network(admin, demo)
+    if external_network:
+        seed.external_network(admin, demo)
     return {
         "url": url,
         "pid": os.getpid(),

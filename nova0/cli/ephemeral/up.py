@@ -41,7 +41,12 @@ def up(args: argparse.Namespace) -> int:
         )
     for number in (signal.SIGINT, signal.SIGTERM):  # a shell's `&` has the first ignored
         signal.signal(number, signal.default_int_handler)
-    cloud = EphemeralCloud(args.port or 0, detached=args.daemon, hosts=args.hosts or 1)
+    cloud = EphemeralCloud(
+        args.port or 0,
+        detached=args.daemon,
+        hosts=args.hosts or 1,
+        external_network=args.external_network,
+    )
     with contextlib.ExitStack() as stack:
         try:
             stack.enter_context(cloud)

@@ -22,6 +22,7 @@ from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
 from nova0.cli.servers import built_images, host_view, login_key, servers, short_names, sizes, user_data
 from nova0.controller.compute.expiry.times import EXPIRES_AT
+from nova0.deprecation import wants_release_0_1
 from nova0.disk_image.layout import ROOT_TAR
 from nova0.objects.capabilities import CONTAINER
 from nova0.objects.instant import SERVER_PROPERTY, SPARE
@@ -110,7 +111,7 @@ def create(
     creator = cloud
     if args.host:
         body["availability_zone"] = f"nova:{args.host}"
-        if not cloud.is_admin and not os.environ.get("OS_CLOUD"):
+        if not cloud.is_admin and not os.environ.get("OS_CLOUD") and not wants_release_0_1():
             creator = host_view.admin_in_project(cloud) or cloud
         if creator is not cloud and "key_name" in body:
             body["key_name"] = _copy_key(cloud, creator, body["key_name"])

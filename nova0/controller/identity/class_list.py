@@ -64,7 +64,7 @@ def is_name(text: str) -> bool:
     return len(text) <= 64 and text[:1].isalnum() and all(allowed)
 
 
-def parse(text: Text) -> ClassList:
+def parse(text: Text, *, groups_share_projects: bool = True) -> ClassList:
     """Return the students of a list. Raises ValueError, which names the lines that are wrong."""
     found, roster = ClassList(), _Roster()
     if text.is_guessed:
@@ -72,7 +72,7 @@ def parse(text: Text) -> ClassList:
             "the file is not UTF-8 and was read as Windows-1252: check names with accents, or give --encoding"
         )
     (first, header), *rows = _rows(unicodedata.normalize("NFC", text.content), found.notes)
-    names = _columns(header, found.notes)
+    names = _columns(header, found.notes, groups_share_projects)
     ram_unit = 1024 if "ram" in names and _column(header[names.index("ram")]) in ("ram_gb", "ram_gib") else 1
     errors = [f"line {first}: two columns are named {name}" for name in COLUMNS if names.count(name) > 1]
     for line, row in rows:
@@ -140,11 +140,11 @@ def _column(cell: str) -> str:
     return _ALSO.get(name, name)
 
 
-def _columns(header: list[str], notes: list[str]) -> list[str]:
+def _columns(header: list[str], notes: list[str], groups_share_projects: bool) -> list[str]:
     """Return the column name for each cell of the header, and add a note about the cells that name none."""
     names = [_column(cell) for cell in header]
     for fallback, column in _FALLBACKS.items():
-        if fallback in names and column not in names:
+        if fallback in names and column not in names and (groups_share_projects or column != "project"):
             names[names.index(fallback)] = column
     if unused := [cell for cell, name in zip(header, names, strict=True) if cell and name not in COLUMNS]:
         notes.append(f"ignored columns: {', '.join(unused)}; the supported columns are {', '.join(COLUMNS)}")
