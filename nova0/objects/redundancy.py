@@ -90,4 +90,7 @@ class Redundancy(Struct, frozen=True, kw_only=True):
             found.append(Problem(standby.host, f"the standby's copy {age}", standby.error or "wait for the transfer"))
         elif standby and standby.error:
             found.append(Problem(standby.host, "the standby's copy is not complete", standby.error))
+        elif standby and standby.missing_files:
+            remedy = "run `nova0 doctor` and `nova0 standby status` on the controller"
+            found.append(Problem(standby.host, f"the standby lacks data files ({standby.missing_files})", remedy))
         return found

@@ -22,6 +22,7 @@ from nova0.controller.api.application import WsgiApp
 from nova0.controller.api.http import server
 from nova0.controller.assembly import Controller
 from nova0.controller.compute.flavors import seed_flavors
+from nova0.controller.data_files import pins
 from nova0.controller.db import facts, witness
 from nova0.controller.db.backends import factory
 from nova0.controller.db.witness import Witness
@@ -56,6 +57,7 @@ class ControllerProcess:
         with witness.kept_closed(state_dir):  # a restore under way ends first
             self.note = witness.check(state_dir, cluster, self.location)
             self.store = factory.open_store(self.location, epoch)
+        pins.release(state_dir)
         if self.note:
             log.warning("%s", self.note)
         taken = (witness.read(state_dir) or Witness()).this_wanted

@@ -20,7 +20,8 @@ from nova0.system.threads import offload
 
 RESERVED_BYTES = 64 << 20
 IDLE_TIMEOUT_S = 10.0
-TICKET_USES = 5  # A transfer resumes after this many broken connections, less one.
+TICKET_USES = 5  # The transfer of a large file resumes after this many broken connections, less one.
+LARGE_BYTES = 16 << 20
 
 
 class Directory:
@@ -34,7 +35,12 @@ class Directory:
         return offload(self._list, shard)
 
     def offer(self, name: str, host: str) -> FileOffer:
-        return self._files.offer(self.root / name, peer=host, uses=TICKET_USES)
+        """Let `host` download a file. A host can have only a limited number of tickets with uses left.
+
+        The ticket of a small file therefore has one use. That of an empty file is never used, so it expires soon."""
+        size = (self.root / name).stat().st_size
+        uses = TICKET_USES if size >= LARGE_BYTES else 1
+        return self._files.offer(self.root / name, peer=host, uses=uses, expires_s=60.0 if size else 1.0)
 
     def receive(self, name: str, offer: FileOffer, modified: int, host: str) -> None:
         """Download a file from a controller. The file gets its name when it is complete and durable."""

@@ -15,6 +15,7 @@ from nova0.cli.backups.repository import Blob, Damaged, Manifest, Repository, Se
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress, counted
 from nova0.cli.store import access
+from nova0.controller.data_files import references
 from nova0.controller.db.transfer import archive
 from nova0.controller.image import storage
 from nova0.controller.s3 import files as s3_files
@@ -72,7 +73,7 @@ class Backup:
             self.manifest.controller = self._repository.write_file(scratch / "tar")
             with access.connected(scratch / archive.STORE) as copy:
                 image_ids, counts = archive.stored_images(copy), archive.count_disks(copy)
-                file_ids = archive.s3_files(copy)
+                file_ids = references.s3_file_ids(copy)
         finally:
             shutil.rmtree(scratch)
         notes = archive.left_out(written.elsewhere)

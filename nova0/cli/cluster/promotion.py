@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import math
 import shutil
 import time
 from pathlib import Path
@@ -20,6 +21,7 @@ from nova0.cli.store import accepting, access
 from nova0.controller.db import witness
 from nova0.controller.db.transfer import archive
 from nova0.mesh.cluster import machine_key_rotation
+from nova0.mesh.liveness.heartbeats import HEARTBEAT_S
 from nova0.mesh.trust import epochs, identity
 from nova0.objects.redundancy import StoreCopy
 from nova0.replica import directory, store_copy
@@ -66,9 +68,10 @@ def _question(copy: StoreCopy, known: list[dict[str, Any]]) -> str:
     if alive := [one["host"] for one in known if one["status"] in ("up", "suspect")]:
         raise Failure(f"the controller {alive[0]} is alive, so nothing was changed: run `nova0 down` there first")
     silent_s = min((one["beat_age_s"] for one in known if one["beat_age_s"] is not None), default=0.0)
+    lost_s = min(copy.age_s, max(0.0, copy.age_s - silent_s) + HEARTBEAT_S)  # It ran on after its last heartbeat.
     missing = f", as will {counted(copy.missing_files, 'data file')}" if copy.missing_files else ""
     return (
-        f"The copy is {age(copy.age_s)} old. Up to {age(max(0.0, copy.age_s - silent_s))} of changes before "
+        f"The copy is {age(copy.age_s)} old. Up to {math.ceil(lost_s)} s of changes before "
         f"{copy.controller} became unreachable will be lost{missing}. If {copy.controller} still runs behind a broken "
         "link, all its later changes will be lost too. Make this machine the controller?"
     )

@@ -29,7 +29,7 @@ def run(args: argparse.Namespace) -> int:
         node.ask("redundancy.add_standby", 60.0, host=args.host)
     deadline = time.monotonic() + WAIT_S
     while time.monotonic() < deadline and (standby := controllers.status(args).standby):
-        if standby.error or (standby.age_s is not None and not standby.missing_files):
+        if standby.error or standby.age_s is not None:
             break
         time.sleep(0.1)
-    return standby_status.run(args)
+    return standby_status.show(args, may_lag=True)

@@ -6,7 +6,7 @@ returns, it becomes a plain host. See docs/how-to/standby.md.
 
 Example:
     $ sudo nova0 standby promote
-    The copy is 4 min old. Up to 1.2 s of changes before lab1 became unreachable will be lost. ...
+    The copy is 4 min old. Up to 3 s of changes before lab1 became unreachable will be lost. ...
 """
 
 import argparse

@@ -22,6 +22,7 @@ from typing import IO
 
 import gevent
 
+from nova0.controller.data_files import pins
 from nova0.controller.db.store import CommitUnknown
 from nova0.controller.replication import second_copy
 from nova0.disk_image import inspection
@@ -90,14 +91,25 @@ def path(state_dir: Path, image_id: str) -> Path:
 
 def remove(state_dir: Path, image_id: str) -> None:
     """Remove all files of an image. Idempotent."""
-    for left in (path(state_dir, image_id), *folder(state_dir).glob(f"{glob.escape(image_id)}.*")):
+    _remove_data(state_dir, image_id)
+    for left in folder(state_dir).glob(f"{glob.escape(image_id)}.*"):
         left.unlink(missing_ok=True)
 
 
 def remove_bytes(state_dir: Path, image_id: str) -> None:
     """Remove what an import has left of an image that stays."""
-    for place in (path, _part, staged, _lock):
+    _remove_data(state_dir, image_id)
+    for place in (_part, _lock):
         place(state_dir, image_id).unlink(missing_ok=True)
+
+
+def remove_staged(state_dir: Path, image_id: str) -> None:
+    pins.unlink(staged(state_dir, image_id), folder(state_dir))
+
+
+def _remove_data(state_dir: Path, image_id: str) -> None:
+    pins.unlink(path(state_dir, image_id), folder(state_dir))
+    remove_staged(state_dir, image_id)
 
 
 def staged(state_dir: Path, image_id: str) -> Path:

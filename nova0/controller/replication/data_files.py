@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
+from nova0.controller.data_files import references
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Store
-from nova0.controller.image import storage
-from nova0.controller.volume.backups import kept
 from nova0.mesh.errors import MeshError
 from nova0.mesh.streams.files import FileOffer
 from nova0.objects.redundancy import SHARDS
@@ -38,7 +37,7 @@ class Synchronization:
         for shard in SHARDS:
             # A file exists before its row is committed, so a copy that is listed first is never taken for garbage.
             theirs = self._remote.list_files(shard)
-            ours, wanted = self._local.list(shard), self._store.read(partial(_referenced, shard))
+            ours, wanted = self._local.list(shard), self._store.read(partial(references.files, DATABASE, shard))
             if garbage := [name for name in theirs if name not in ours and name not in wanted]:
                 self._remote.remove_files(garbage)
             for name in wanted:
@@ -66,23 +65,7 @@ class Synchronization:
         return True
 
 
-def send(local: Directory, host: str, remote: DataFilesAPI, name: str) -> None:
-    """Copy one file, and return when the copy is durable. Raises MeshError or OSError."""
-    remote.receive_file(name, local.offer(name, host), int((local.root / name).stat().st_mtime))
-
-
-def _referenced(shard: str) -> set[str]:
-    if shard != "images":
-        rows = DATABASE.rows("SELECT id FROM s3_file WHERE id >= ? AND id < ? AND NOT released", (shard, f"{shard}~"))
-        return {f"objects/{id[:2]}/{id}" for (id,) in rows}
-    names = set()
-    for id, status, stores in DATABASE.rows("SELECT id, status, stores FROM image WHERE deleted_at IS NULL"):
-        if status == "uploading":
-            names.add(f"{id}.staged")
-        elif status in ("active", "deactivated") and storage.FILE in stores.split(","):
-            names.add(id)
-    for (stored_as,) in DATABASE.rows(
-        "SELECT coalesce(stored_as, id) FROM volume_backup WHERE store = ?", (storage.FILE,)
-    ):
-        names.update(kept.names(stored_as))
-    return {f"images/{name}" for name in names}
+def send(local: Directory, host: str, remote: DataFilesAPI, name: str, path: str = "") -> None:
+    """Copy one file, from `path` if that is given, and return when the copy is durable. Raises MeshError or OSError."""
+    path = path or name
+    remote.receive_file(name, local.offer(path, host), int((local.root / path).stat().st_mtime))

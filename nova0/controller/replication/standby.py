@@ -1,22 +1,29 @@
-"""Runs on an SQLite controller, and sends its database, keys and data files to the warm standby."""
+"""Runs on an SQLite controller, and sends its database, keys and data files to the warm standby.
+
+A snapshot of the database becomes the standby's copy only after all files that it names have arrived, and the standby
+keeps those files until the next snapshot has replaced it. The copy is therefore always the cloud at one instant.
+"""
 
 from __future__ import annotations
 
 import hashlib
 import logging
+import math
 import sqlite3
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 import gevent
 import msgspec
 from gevent.pool import Group
 
+from nova0.controller.data_files import pins, references
+from nova0.controller.db.backends import factory
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Store, StoreUnavailable
 from nova0.controller.db.witness import store_of
-from nova0.controller.replication.data_files import Synchronization
+from nova0.controller.replication.standby_files import StandbyFiles
 from nova0.mesh.errors import BadArguments, MeshError, NotAllowed
 from nova0.mesh.node import Node
 from nova0.objects.redundancy import Inheritance, StandbyStatus, StoreCopy
@@ -31,6 +38,8 @@ from nova0.system.threads import offload
 LOG = logging.getLogger(__name__)
 FILE = "standby.json"
 INTERVAL_S = 2.0
+MIN_PAUSE_S = 0.5
+VERIFY_INTERVAL_S = 300.0  # The standby's files are listed again after this time, and after every failure.
 BLOCKS_PER_CALL = 128
 
 
@@ -65,14 +74,15 @@ class Sender:
         self._store, self._node, self._state_dir, self._inheritance = store, node, state_dir, inheritance
         self._target, self._greenlets = target_of(state_dir), Group()
         self._current_at: float | None = None
-        self._files: Synchronization | None = None
-        self._errors: dict[str, str] = {}
+        self._files: StandbyFiles | None = None
+        self._error, self._missing, self._verified_at = "", 0, -math.inf
 
     def start(self) -> None:
         if self._target:
-            self._current_at, self._files, self._errors, self._compared_mark = None, None, {}, -1
-            self._greenlets.spawn(self._repeat, self._send_store, self._target)
-            self._greenlets.spawn(self._repeat, self._send_files, self._target)
+            host, self._current_at = self._target.host, None
+            self._error, self._missing, self._verified_at = "", 0, -math.inf
+            self._files = StandbyFiles(Directory(self._state_dir, self._node), host, self._node.stub(ReplicaAPI, host))
+            self._greenlets.spawn(self._repeat, self._target, self._files)
 
     def stop(self) -> None:
         self._greenlets.kill()
@@ -105,66 +115,79 @@ class Sender:
     def status(self) -> StandbyStatus | None:
         if self._target is None:
             return None
-        age_s = None if self._current_at is None or self._files is None else ticks() - self._current_at
-        error = next(filter(None, self._errors.values()), "")
-        return StandbyStatus(host=self._target.host, age_s=age_s, missing_files=self._missing(), error=error)
+        age_s = None if self._current_at is None else ticks() - self._current_at
+        missing = self._files.missing if self._files and age_s is None else self._missing
+        return StandbyStatus(host=self._target.host, age_s=age_s, missing_files=missing, error=self._error)
 
-    def _missing(self) -> int:
-        return self._files.missing if self._files else 0
-
-    def _repeat(self, step: Callable[[Target], str], target: Target) -> None:
+    def _repeat(self, target: Target, files: StandbyFiles) -> None:
         while True:
+            began, error = ticks(), ""
             try:
-                error = step(target)
+                self._update(target, files)
             except (MeshError, StoreUnavailable, OSError, sqlite3.Error) as failure:
-                error = str(failure)
-            if error and not any(self._errors.values()):
+                error, self._verified_at = str(failure), -math.inf
+            if error and not self._error:
                 LOG.warning("cannot update the standby %s: %s; retrying", target.host, error)
-            self._errors[step.__name__] = error
-            gevent.sleep(INTERVAL_S)
+            self._error, self._missing = error, files.missing
+            gevent.sleep(INTERVAL_S if error else max(MIN_PAUSE_S, began + INTERVAL_S - ticks()))
 
-    def _mark(self) -> int:
-        """Read the commit mark from the database, which `nova0 manage` also writes."""
-        return int(self._store.read(lambda: DATABASE.commit_mark()))
-
-    def _send_files(self, target: Target) -> str:
-        if (mark := self._mark()) == self._compared_mark:
-            return ""
-        status_of(self._node, target)
-        remote = self._node.stub(ReplicaAPI, target.host)
-        self._files = Synchronization(self._store, Directory(self._state_dir, self._node), target.host, remote)
-        self._files.run()
-        self._compared_mark = -1 if self._files.error else mark
-        return self._files.error
-
-    def _send_store(self, target: Target) -> str:
-        remote, store_id = self._node.stub(ReplicaAPI, target.host), self._node.settings.store_id
+    def _update(self, target: Target, files: StandbyFiles) -> None:
+        remote, asked_at = self._node.stub(ReplicaAPI, target.host), ticks()
         copy, began = status_of(self._node, target), ticks()
-        mark, inheritance = self._mark(), self._inheritance()
-        if (copy.store_id, copy.mark, copy.keys_digest) != (store_id, mark, keys.digest(inheritance)):
-            snapshot = self._state_dir / "run/standby.snapshot"
+        mark = int(self._store.read(lambda: DATABASE.commit_mark()))  # `nova0 manage` also writes to the database.
+        must_verify = began - self._verified_at > VERIFY_INTERVAL_S
+        if must_verify:
+            files.refresh()
+            self._verified_at = began
+        if must_verify or not self._is_current(copy, mark, self._inheritance()):
             try:
-                hashes = offload(_take_snapshot, store_of(self._state_dir), snapshot)
+                began = ticks()
+                mark = self._send_snapshot(remote, files, copy, began)
+            except OSError:
+                if copy.age_s is not None:  # The standby reports the shortfall too, but its copy is no younger.
+                    with suppress(MeshError):
+                        remote.confirm(copy.mark, copy.age_s + ticks() - asked_at, files.missing)
+                raise
+            files.remove_unused()
+        remote.confirm(mark, ticks() - began, files.missing)
+        self._current_at = began
+
+    def _is_current(self, copy: StoreCopy, mark: int, inheritance: Inheritance) -> bool:
+        wanted = self._node.settings.store_id, mark, keys.digest(inheritance)
+        return (copy.store_id, copy.mark, copy.keys_digest) == wanted
+
+    def _send_snapshot(self, remote: ReplicaAPI, files: StandbyFiles, copy: StoreCopy, began: float) -> int:
+        """Make the present state the standby's copy, and return its commit mark."""
+        snapshot = self._state_dir / "run/standby.snapshot"
+        try:
+            pins.begin(self._state_dir)
+            mark, names = offload(_take_snapshot, store_of(self._state_dir), snapshot)
+            files.pin(names)
+            inheritance = self._inheritance()  # A key is created on first use, so the keys are read after the rows.
+            files.send()
+            if not self._is_current(copy, mark, inheritance):
+                hashes = offload(block_hashes, snapshot)
                 _send_changed_blocks(remote, snapshot, hashes)
                 size, digest = snapshot.stat().st_size, hashlib.sha256(hashes).digest()
-                remote.commit(store_id, mark, size, digest, inheritance, ticks() - began)
-            finally:
-                snapshot.unlink(missing_ok=True)
-        remote.confirm(mark, ticks() - began, self._missing())
-        self._current_at = began
-        return ""
+                remote.commit(self._node.settings.store_id, mark, size, digest, inheritance, ticks() - began)
+        finally:
+            snapshot.unlink(missing_ok=True)
+            offload(pins.release, self._state_dir)
+        return mark
 
 
-def _take_snapshot(source: Path, target: Path) -> bytes:
-    """Copy the database, and return the hashes of its blocks. The copy is removed before the kernel would flush it."""
+def _take_snapshot(source: Path, target: Path) -> tuple[int, set[str]]:
+    """Copy the database, and return the commit mark and the data files of the copy, which is not synced to disk."""
     atomic_file.write(target, b"", sync=False)
     with (
-        closing(sqlite3.connect(f"{source.as_uri()}?mode=ro", uri=True)) as store,
+        closing(factory.connect(source)) as store,
+        store.snapshot(),
         closing(sqlite3.connect(target)) as copy,
     ):
+        mark, names = store.commit_mark(), references.files(store)
         copy.executescript("PRAGMA journal_mode = off; PRAGMA synchronous = off")
-        store.backup(copy)
-    return block_hashes(target)
+        store.connection().backup(copy)
+    return mark, names
 
 
 def _send_changed_blocks(remote: ReplicaAPI, snapshot: Path, hashes: bytes) -> None:

@@ -18,6 +18,7 @@ from typing import BinaryIO
 
 from cryptography.hazmat.primitives.ciphers import Cipher, CipherContext, algorithms, modes
 
+from nova0.controller.data_files import pins
 from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.store import Store, StoreUnavailable
 from nova0.controller.errors import ApiError, AwsError
@@ -92,7 +93,7 @@ class Reader:
     def __init__(self, state_dir: Path, files: list[FileRow]) -> None:
         self.files, self._state_dir = files, state_dir
         self._first = path(state_dir, files[0].id).open("rb", buffering=0)
-        if not _lock(self._first, fcntl.LOCK_SH) or not os.fstat(self._first.fileno()).st_nlink:
+        if not _lock(self._first, fcntl.LOCK_SH) or not path(state_dir, files[0].id).exists():
             self.close()
             raise FileNotFoundError(self._first.name)
 
@@ -210,7 +211,8 @@ def _remove_unused(state_dir: Path, released: list[FileRow]) -> list[str]:
                 with suppress(FileNotFoundError):
                     if not _lock(stack.enter_context(path(state_dir, ids[0]).open("rb")), fcntl.LOCK_EX):
                         continue
-                _unlink(*(path(state_dir, one) for one in ids))
+                for one in ids:
+                    pins.unlink(path(state_dir, one), state_dir / DIRECTORY)
             removed += ids
     return removed
 

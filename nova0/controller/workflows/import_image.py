@@ -6,7 +6,6 @@ import logging
 import time
 from collections import Counter
 from collections.abc import Callable
-from functools import partial
 from typing import Any, ClassVar
 
 import msgspec
@@ -97,7 +96,7 @@ class ImportImage(Workflow[ImportState]):
         except Exception:
             LOG.exception("image %s: import %s failed", state.image_id, state.task_id)
             raise Failed("The import failed unexpectedly. Search the controller's log for this task's id.") from None
-        offload(partial(storage.staged(state_dir, state.image_id).unlink, missing_ok=True))
+        offload(storage.remove_staged, state_dir, state.image_id)
         state.done = state.total
         self._set_result("imported")
         return Done()

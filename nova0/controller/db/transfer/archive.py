@@ -21,6 +21,7 @@ from typing import IO, Annotated
 import msgspec
 import peewee
 
+from nova0.controller.data_files import references
 from nova0.controller.db import witness
 from nova0.controller.db.backends import factory
 from nova0.controller.db.migrations import runner
@@ -32,7 +33,6 @@ from nova0.system import atomic_file
 
 STORE, MANIFEST, IMAGES = "store.sqlite", "backup.json", "images"
 IDENTITY = ("mesh", "secrets", "tls", "token.key", "volume.kek", "role.json")  # what makes a machine this controller
-_WITH_BYTES = "FROM image WHERE deleted_at IS NULL AND status IN ('active', 'deactivated') ORDER BY id"
 
 
 class Manifest(msgspec.Struct, frozen=True):
@@ -144,18 +144,12 @@ def is_backup(file: Path) -> bool:
 
 def stored_images(store: Connection) -> list[str]:
     """Ids of those that should have a file."""
-    return [id for id, stores in _stores_of_images(store) if storage.FILE in stores.split(",")]
-
-
-def s3_files(store: Connection) -> list[str]:
-    """Return the IDs of the data files of S3 objects and unfinished uploads. The store may have an older schema."""
-    has_table = "s3_file" in store.table_names()
-    return [id for (id,) in store.rows("SELECT id FROM s3_file WHERE NOT released ORDER BY id")] if has_table else []
+    return [id for id, stores in references.image_stores(store).items() if storage.FILE in stores]
 
 
 def images_elsewhere(store: Connection) -> dict[str, str]:
     """Those whose bytes no backup has: id -> their image stores."""
-    return {id: stores for id, stores in _stores_of_images(store) if storage.FILE not in stores.split(",")}
+    return {id: ",".join(stores) for id, stores in references.image_stores(store).items() if storage.FILE not in stores}
 
 
 def left_out(elsewhere: dict[str, str]) -> list[str]:
@@ -178,13 +172,6 @@ def count_disks(store: Connection) -> dict[str, int]:
         name: store.rows(f"SELECT count(*) FROM {source}")[0][0] if source.split()[0] in tables else 0  # noqa: S608
         for name, source in sources.items()
     }
-
-
-def _stores_of_images(store: Connection) -> list[tuple[str, str]]:
-    columns = store.execute_sql("SELECT * FROM image LIMIT 0").description
-    is_new = any(column[0] == "stores" for column in columns)  # not a store that waits for its upgrade
-    rows = store.rows(f"SELECT id, {'stores' if is_new else repr(storage.FILE)} {_WITH_BYTES}")
-    return [(id, stores) for id, stores in rows if storage.names_a_file(id)]
 
 
 def images_without_bytes(store: Connection, state_dir: Path) -> list[str]:
