@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
@@ -44,10 +43,6 @@ class _DataFiles(DataFilesAPI):
 class ControllerAgent(_DataFiles, ControllerAPI):
     """Stores the leader's data files in this controller's own directories, so that it can take over at once."""
 
-    def __init__(self, node: Node, state_dir: Path, on_synchronized: Callable[[], None]) -> None:
-        super().__init__(node, state_dir)
-        self._on_synchronized = on_synchronized
-
     def offer_file(self, name: str) -> FileOffer:
         return self._directory.offer(name, self._node.caller().host)
 
@@ -60,7 +55,6 @@ class ControllerAgent(_DataFiles, ControllerAPI):
             offload(
                 keys.install, state_dir, {name: body for name, body in mesh_files.items() if name.startswith("mesh/")}
             )
-        self._on_synchronized()
 
 
 class ReplicaAgent(_DataFiles, ReplicaAPI):

@@ -62,6 +62,7 @@ class ControllerStatus(Struct, frozen=True, kw_only=True):
     state: str
     version: str
     schema: int
+    complete: bool = True  # It is false if the leader has found that this controller may lack data files.
 
 
 class Problem(Struct, frozen=True):
@@ -84,6 +85,12 @@ class Redundancy(Struct, frozen=True, kw_only=True):
             Problem(one.host, f"the controller is {one.state}", f"run `nova0 up` there, or `nova0 evict {one.host}`")
             for one in self.controllers
             if one.state not in ("up", "suspect")
+        ]
+        remedy = "wait for the transfer, or check its free space and the leader's log"
+        found += [
+            Problem(one.host, "the controller lacks data files", remedy)
+            for one in self.controllers
+            if one.state in ("up", "suspect") and not one.complete
         ]
         if (standby := self.standby) and (standby.age_s is None or standby.age_s > MAX_STANDBY_AGE_S):
             age = "is not complete" if standby.age_s is None else f"is {standby.age_s:.0f} s old"

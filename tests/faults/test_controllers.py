@@ -18,6 +18,7 @@ from nova0.mesh.local_client import connect
 from tests import stores
 from tests.aws.clouds import ISOLATED
 from tests.faults.lab import Machine, boot, download, tracebacks, upload
+from tests.tiers import sample
 from tests.viewers import Viewer
 from tests.waiting import wait_until
 
@@ -136,6 +137,37 @@ def test_every_controller_answers_and_the_cloud_survives_its_leader(lab):
     wait_until(lambda: not list(first.state.glob("objects/??/*")), "lab1 removes the deleted object")
     assert leader_among([first, second, third]) is leader
     lab.machine("lab5").join(early_token)
+
+
+def incomplete(machine):
+    return [one["host"] for one in machine.ask("redundancy.status")["controllers"] if not one.get("complete", True)]
+
+
+@pytest.mark.parametrize("rival_may_lead", sample([True, False], gate=[True]))
+def test_the_next_leader_has_an_object_that_one_follower_missed(lab, rival_may_lead):
+    first, keys = lab.first, lab.first.json("aws", "env")
+    behind = lab.add_controller("lab2", "--no-host")
+    rival = lab.add_controller("lab3", "--no-host", NOVA0_FAILOVER__CONDUCTOR=str(rival_may_lead))
+    wait_until(lambda: len(first.roles()) == 3 and not incomplete(first), "all controllers have all files")
+    obstacle = behind.state / "run/incoming"
+    shutil.rmtree(obstacle)
+    obstacle.touch()  # No download can be stored, as on a full disk.
+    s3 = s3_client(first, keys)
+    s3.create_bucket(Bucket="files")
+    s3.put_object(Bucket="files", Key="missed", Body=b"data")
+    wait_until(lambda: incomplete(first) == incomplete(behind) == ["lab2"], "lab2 is known to be behind")
+    assert "lacks data files" in str(first.cloud().get("nova0", "/health-issues"))
+    assert "lab2 may lack data files" in first.run("controllers").stdout
+
+    first.kill()
+    obstacle.unlink()
+    leader = leader_among([behind, rival])
+    assert leader is (rival if rival_may_lead else behind)
+    wait_until(lambda: "API at" in leader.log(), "the leader serves requests")
+    assert list(leader.state.glob("objects/??/*"))
+    assert s3_client(leader, keys).get_object(Bucket="files", Key="missed")["Body"].read() == b"data"
+    wait_until(lambda: incomplete(leader) == ["lab1"], "lab2 catches up, and the lost leader is no longer trusted")
+    assert list(behind.state.glob("objects/??/*"))
 
 
 @pytest.mark.full

@@ -1,5 +1,6 @@
 """The warm standby of an SQLite controller, with real processes and simulated guests."""
 
+import json
 import signal
 import sqlite3
 from contextlib import closing
@@ -130,6 +131,33 @@ def test_an_idle_cloud_writes_nothing_and_an_older_database_does_not_replace_the
     assert not (second.state / "standby").exists()
     assert "is the controller" in first.run("standby", "add", "lab1", code=1).stderr
     assert "need PostgreSQL" in first.run("token", "--role", "controller", code=1).stderr
+
+
+@pytest.mark.full
+def test_a_standby_that_cannot_store_a_file_keeps_its_copy_and_says_so(lab):
+    first, second, _ = lab
+    cloud = first.cloud()
+    old = upload(cloud, "old", b"old data")
+    wait_for_copy(first, second)
+    obstacle = second.state / "standby/run/incoming"
+    obstacle.rmdir()
+    obstacle.touch()  # No download can be stored, as on a full disk.
+    new = upload(cloud, "new", b"new data")
+    cloud.ask("DELETE", "image", f"/images/{old}")
+    wait_until(lambda: second.ask("replica.status", "host")["missing_files"], "the standby knows what it lacks")
+    for one in (first, second):
+        assert "it lacks 1 data file" in one.run("standby", "status", code=1).stdout
+    findings = json.loads(second.run("doctor", "--fake", "--json", code=None).stdout)
+    assert [one["level"] for one in findings if one["subject"] == "standby"] == ["warning"]
+    assert (second.state / "standby/images" / old).exists()
+    assert second.ask("replica.status", "host")["mark"] < mark(first)
+
+    obstacle.unlink()
+    wait_until(lambda: not (second.state / "standby/images" / old).exists(), "the copy advances")
+    assert (second.state / "standby/images" / new).read_bytes() == b"new data"
+    (first.state / "images" / upload(cloud, "lost", b"lost data")).unlink()  # This must not stop the copy for ever.
+    wait_for_copy(first, second)
+    wait_until(lambda: not list(first.state.glob("*/pinn*")), "the pins are removed")
 
 
 @pytest.mark.covers("S218", "S219", "S220")

@@ -36,6 +36,9 @@ def run(args: argparse.Namespace) -> int:
         [[one.host, one.role, one.state, one.version, str(one.schema)] for one in status.controllers],
         empty="this cloud has a single controller: docs/how-to/failover.md explains how to add more",
     )
+    for one in status.controllers:
+        if not one.complete:
+            say(f"{one.host} may lack data files, so the other controllers are preferred as the next leader")
     if status.error:
         say(status.error)
     return 0

@@ -33,19 +33,23 @@ POLL_INTERVAL_S = 0.25
 RENEW_INTERVAL_S = 0.5
 EXIT_MARGIN_S = 0.2  # The process exits this long before its lease can have expired.
 ADDRESS_MARGIN_S = 1.0  # The kernel can remove an expired address up to a second late.
-UNSYNCHRONIZED_DELAY_S = 1.5  # A controller that may lack data files lets the others take the lease first.
+# A controller that may lack data files lets the others take the lease first. It waits longer if one of them has all.
+UNSYNCHRONIZED_DELAY_S = 1.5
+COMPLETE_RIVAL_DELAY_S = 10.0
 ANNOUNCED_RENEWALS = (0, 1, 2, 4, 8)
 
 
 class Election:
-    """`on_elected` gets the epoch on a native thread. `lease`, `entries` and `error` are the latest observations."""
+    """`on_elected` gets the epoch on a native thread. `lease`, `entries` and `error` are the latest observations.
+
+    `complete` has the machines that are known to have all data files."""
 
     def __init__(self, registry: Registry, own: Entry, node: Node, on_elected: Callable[[int], None]) -> None:
         self._registry, self._own, self._node, self._on_elected = registry, own, node, on_elected
         self._duration_s = float(CONF.failover.lease_s)
         self.vip = VirtualIp(CONF.failover.vip) if CONF.failover.vip else None
         self.lease, self.entries, self.error, self.epoch = Lease(), [own], "", 0
-        self.is_synchronized = False
+        self.complete: frozenset[str] = frozenset()
         self._valid_until, self._vacant_since, self._renewals = math.inf, math.inf, 0
         self._is_running, self._mutex = False, _allocate_lock()
 
@@ -82,7 +86,8 @@ class Election:
     def _observe(self) -> None:
         evicted = self._node.evicted_hosts()
         self.entries = [one for one in self._registry.entries() if one.host not in evicted]
-        self.lease = self._registry.read()
+        lease = self._registry.read()
+        self.lease, self.complete = lease, self._registry.complete(lease.epoch)
 
     def _campaign(self) -> str:
         """Take the lease if it is free and this controller is eligible. Return why it is not eligible, or ""."""
@@ -95,8 +100,7 @@ class Election:
             self._vacant_since = math.inf
             return obstacle
         self._vacant_since = min(self._vacant_since, ticks())
-        is_preferred = self.is_synchronized or is_own or len(self.entries) == 1
-        if is_preferred or ticks() - self._vacant_since >= UNSYNCHRONIZED_DELAY_S:
+        if is_own or ticks() - self._vacant_since >= self._delay_s():
             sent = ticks()
             epoch = self._registry.acquire(self._own.host, self._node.stores.epochs.term.epoch, self._duration_s)
             if epoch and ticks() - sent < self._duration_s / 2:  # After a slower commit, the next poll tries again.
@@ -105,6 +109,12 @@ class Election:
                 thread(self._guard)
                 self._on_elected(epoch)
         return ""
+
+    def _delay_s(self) -> float:
+        if self._own.machine in self.complete or len(self.entries) == 1:
+            return 0.0
+        rivals = {one.machine for one in self.entries if one.may_lead and one.host != self.lease.holder}
+        return COMPLETE_RIVAL_DELAY_S if rivals & self.complete else UNSYNCHRONIZED_DELAY_S
 
     def _obstacle(self) -> str:
         own, schema = self._own, self.lease.schema

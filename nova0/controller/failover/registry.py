@@ -7,15 +7,17 @@ backed up or copied. All methods block, and raise StoreUnavailable or a peewee e
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any, NamedTuple
 
+import msgspec
 import peewee
 
 from nova0.controller.db.backends import factory
 
 TIMEOUT_S = 2.0
+_COMPLETE = "complete_controllers"
 _TABLES = (
     "CREATE TABLE IF NOT EXISTS leader_lease (holder TEXT NOT NULL, epoch BIGINT NOT NULL, ends TIMESTAMPTZ NOT NULL)",
     "INSERT INTO leader_lease SELECT '', 0, clock_timestamp() WHERE NOT EXISTS (SELECT 1 FROM leader_lease)",
@@ -58,6 +60,14 @@ class Lease(NamedTuple):
     schema: int = 0
 
 
+class _Complete(msgspec.Struct):
+    """The machines that have all of the leader's data files. The list is void once `epoch` is over, because a leader
+    of an earlier release does not update it."""
+
+    epoch: int = -1
+    machines: list[str] = []
+
+
 class Registry:
     """Uses a connection of its own, so only one thread at a time may call an instance."""
 
@@ -98,8 +108,25 @@ class Registry:
 
         The exclusive lock waits for the old leader's open transactions, and its later ones see the new epoch."""
         with self._errors(), self.connection.alone():
+            complete = self.complete(self.read().epoch)
             rows = self.connection.rows(_ACQUIRE, (host, known_epoch, duration_s, host))
+            if rows and complete:
+                text = msgspec.json.encode(_Complete(rows[0][0], sorted(complete))).decode()
+                self.connection.execute_sql("UPDATE shared_setting SET value = ? WHERE name = ?", (text, _COMPLETE))
         return int(rows[0][0]) if rows else 0
+
+    def complete(self, epoch: int) -> frozenset[str]:
+        """Return the machines that are known to have all data files of this epoch's leader."""
+        with self._errors():
+            rows = self.connection.rows("SELECT value FROM shared_setting WHERE name = ?", (_COMPLETE,))
+        found = msgspec.json.decode(rows[0][0], type=_Complete) if rows else _Complete()
+        return frozenset(found.machines if found.epoch == epoch else ())
+
+    def set_complete(self, epoch: int, machines: Iterable[str]) -> None:
+        """Replace the result of `complete`, unless a later leader has written it."""
+        with self.setting(_COMPLETE) as text:
+            if msgspec.json.decode(text[0], type=_Complete).epoch <= epoch:
+                text[0] = msgspec.json.encode(_Complete(epoch, sorted(machines))).decode()
 
     def renew(self, epoch: int, duration_s: float) -> bool:
         """Extend the lease, and return False if another controller has taken it. A duration of 0 releases it."""

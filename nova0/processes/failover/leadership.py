@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import os
 from contextlib import closing
+from functools import partial
 from typing import Any
 
 import gevent
@@ -28,6 +29,7 @@ from nova0.controller.failover import admission
 from nova0.controller.failover.election import POLL_INTERVAL_S, Election
 from nova0.controller.failover.join_tokens import SharedTokens
 from nova0.controller.failover.registry import Entry, Registry
+from nova0.controller.replication.completeness import Completeness
 from nova0.controller.replication.followers import Followers
 from nova0.mesh.node import Node
 from nova0.objects.redundancy import ControllerStatus, Redundancy
@@ -76,7 +78,7 @@ class FailoverProcess:
         places = api_ports.configured()
         listeners = (api_ports.listen_when_released if CONF.api.api_workers else api_ports.listen)(places)
         self._server = api_ports.serve(self._api_machine or self._forwarder, places, listeners)
-        self.node.serve(ControllerAgent(self.node, self._state_dir, self._synchronized))
+        self.node.serve(ControllerAgent(self.node, self._state_dir))
         self.node.serve_locally(self._agent)
         self.node.start()
         if self._api_machine:
@@ -115,6 +117,7 @@ class FailoverProcess:
                 state=states.get(one.host, "unknown"),
                 version=one.version,
                 schema=one.schema,
+                complete=one.machine in election.complete or not election.complete,
             )
             for one in election.entries
         ]
@@ -125,13 +128,19 @@ class FailoverProcess:
         LOG.warning("%s takes over as the leader in epoch %d", self._own.host, epoch)
         self._not_leading.clear()
         self._leader = leader = ControllerProcess(self.node, epoch)
-        followers = Followers(leader.store, self.node, Directory(self._state_dir, self.node), self._other_hosts)
+        complete = offload(self._read_complete, epoch)
+        known = {one.host for one in self._election.entries if one.machine in complete}
+        completeness = Completeness(known - {self._own.host}, partial(offload, self._save_complete, epoch))
+        directory = Directory(self._state_dir, self.node)
+        followers = Followers(leader.store, self.node, directory, self._other_hosts, completeness)
+        followers.start()
+        if self._own.host not in known and self._other_hosts():
+            followers.catch_up()
         leader.mesh_proxy.redundancy, self._agent.copy_file = self.status, followers.copy
         services = leader.controller.services
         leader.start(before_listening=self._server.stop_listening)
         self._forwarder.serve_locally(leader.app)
         self.node.serve(LeaderAgent(self.node, services, leader.app, epoch, self._is_registered))
-        followers.start()
         self._followers = followers
         self._not_leading.set()
 
@@ -142,8 +151,14 @@ class FailoverProcess:
         machine = (self.node.roster.key_of(host) or (b"", b""))[1].hex()
         return any((one.host, one.machine) == (host, machine) for one in self._election.entries)
 
-    def _synchronized(self) -> None:
-        self._election.is_synchronized = True
+    def _read_complete(self, epoch: int) -> frozenset[str]:
+        with closing(Registry(self._url)) as registry:
+            return registry.complete(epoch)
+
+    def _save_complete(self, epoch: int, followers: set[str]) -> None:
+        machines = {one.machine for one in self._election.entries if one.host in followers}
+        with closing(Registry(self._url)) as registry:
+            registry.set_complete(epoch, {self._own.machine, *machines})
 
     def _admit(self) -> None:
         """Check the database, the clock and the keys, and register this controller. This method blocks."""

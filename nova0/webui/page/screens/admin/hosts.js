@@ -138,7 +138,8 @@ function Redundancy() {
     <div class="heading"><h2>${t("Control plane")}</h2></div>
     <ul class="lines">
       ${controllers.map((one) => html`<li key=${one.host}>${one.host}
-        <${Badge} tone=${one.state === "up" ? "good" : "bad"}>${one.state === "up" ? roles[one.role] : t("Down")}<//>
+        <${Badge} tone=${one.state === "up" && one.complete ? "good" : "bad"}>${one.state === "up" ? roles[one.role] : t("Down")}<//>
+        ${one.state === "up" && !one.complete && t("Data files are missing.")}
       </li>`)}
       ${standby && html`<li>${t("Standby {host}", standby)}
         <${Badge} tone=${isCurrent ? "good" : "bad"}>
