@@ -295,7 +295,7 @@ def test_servers_boot_from_s3_and_http_and_their_snapshots_land_in_s3(bucket, we
             printed = cloud.nova0("lab1", *words)
             for name in ("s3", "http"):
                 assert f"not in the backup: the data of 2 images in the image store {name}" in printed
-            assert "is missing: copy its file" not in printed
+            assert " is missing" not in printed
         found = {one["subject"]: one for one in json.loads(cloud.nova0("lab1", "doctor", "--fake", "--json"))}
         assert (found["image store s3"]["level"], found["image store s3"]["found"][-3:]) == ("ok", ": 2")
         assert not any(bucket.options["s3_secret_key"] in log.read_text() for log in state.glob("log/*.log"))

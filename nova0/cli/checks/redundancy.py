@@ -14,10 +14,15 @@ from nova0.objects.redundancy import Redundancy, StandbyStatus, StoreCopy
 
 
 def check(look: Look) -> list[Finding]:
+    return _findings(status(look))
+
+
+def status(look: Look) -> Redundancy:
+    """Return what this machine's processes report, which is nothing if they do not run."""
     for name in ("controller", "host"):
         with suppress(MeshError), local_client.connect(str(look.state_path / f"run/mesh-{name}.sock")) as node:
-            return _findings(of(node))
-    return []
+            return of(node)
+    return Redundancy()
 
 
 def of(node: local_client.LocalClient) -> Redundancy:

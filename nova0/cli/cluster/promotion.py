@@ -19,7 +19,6 @@ from nova0.cli.machine import role as roles
 from nova0.cli.output import age, counted
 from nova0.cli.store import accepting, access
 from nova0.controller.db import witness
-from nova0.controller.db.transfer import archive
 from nova0.mesh.cluster import machine_key_rotation
 from nova0.mesh.liveness.heartbeats import HEARTBEAT_S
 from nova0.mesh.trust import epochs, identity
@@ -53,10 +52,7 @@ def promote(args: argparse.Namespace) -> None:
     with mesh_door.local_node(args, ("controller",)) as node:
         _wait_for_hosts(node, copy.controller)
         answers = {"adopt": True, "yes": True, "choose": [], "discard": [], "dry_run": False, "json": False}
-        accepting.accept(node, argparse.Namespace(**answers))
-    with access.snapshot(state_path) as store:
-        for image_id in archive.images_without_bytes(store, state_path):
-            print(f"the data of image {image_id} had not been copied: delete the image, and upload it again")
+        accepting.accept(node, argparse.Namespace(**answers), state_path)
 
 
 def _question(copy: StoreCopy, known: list[dict[str, Any]]) -> str:

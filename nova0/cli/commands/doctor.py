@@ -115,6 +115,7 @@ def _of_this_machine(args: argparse.Namespace) -> list[Any]:
 
     from nova0.cli.checks import (
         configuration,
+        data_files,
         firewall,
         guests,
         images,
@@ -171,6 +172,7 @@ def _of_this_machine(args: argparse.Namespace) -> list[Any]:
         membership,
         guests,
         store,
+        data_files,
         redundancy,
         images,
         records,

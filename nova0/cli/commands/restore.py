@@ -33,9 +33,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     from pathlib import Path
 
+    import msgspec
+
     from nova0.cli.machine import settings
-    from nova0.cli.output import show_json
-    from nova0.cli.store import restoring
+    from nova0.cli.output import say, show_json
+    from nova0.cli.store import data_files, restoring
+    from nova0.controller.data_files.audit import Missing
     from nova0.controller.db.transfer import archive
 
     if args.disks or args.server is not None or args.volume is not None:
@@ -57,8 +60,9 @@ def run(args: argparse.Namespace) -> int:
     print(f"restored {what} from the backup of {done['made']}")
     if done["replaced_store"]:
         print(f"the previous database was saved as {done['replaced_store']}")
-    for image in done["images_without_bytes"]:
-        print(f"the data of image {image} is missing: copy its file to images/, or delete the image")
+    for name in done["newer_objects"]:
+        say(f"S3 object {name} keeps its current content, because the backup does not have the earlier one")
+    data_files.show_missing(msgspec.convert(done["missing_data"], list[Missing]))
     for line in archive.left_out(done["images_elsewhere"]):
         print(f"{line}; these images still work if that store has their data")
     print(f"next: {', then '.join(done['next'])}")

@@ -1,7 +1,9 @@
 """Reconcile a restored database with the hosts, and make the hosts trust it.
 
 The database is updated with the actual host of each server, volume, port and floating IP. Nothing is deleted unless you
-use --discard. On a terminal, the command asks for confirmation and offers to adopt servers and volumes that are newer
+use --discard. Resources whose data is missing are named.
+
+On a terminal, the command asks for confirmation and offers to adopt servers and volumes that are newer
 than the backup. Run it as root on the controller, and again when an unreachable host returns
 (docs/how-to/restore.md).
 
@@ -34,5 +36,5 @@ def run(args: argparse.Namespace) -> int:
 
     controllers.require_leader(args, settings.state_path(args))
     with mesh_door.local_node(args, ("controller",)) as node:
-        accepting.accept(node, args)
+        accepting.accept(node, args, settings.state_path(args))
     return 0

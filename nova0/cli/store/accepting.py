@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import sys
+from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -12,6 +13,7 @@ from nova0.cli import asking
 from nova0.cli.backups.client import Client
 from nova0.cli.failure import Failure
 from nova0.cli.output import say, show_json, show_table
+from nova0.cli.store import data_files
 from nova0.objects.recovery import Difference
 
 HINTS = {
@@ -23,20 +25,23 @@ HINTS = {
 }
 
 
-def accept(node: Any, args: argparse.Namespace) -> None:
+def accept(node: Any, args: argparse.Namespace, state_path: Path) -> None:
     """Update the store before the hosts start to obey it, and print the result."""
     client, adopt, choose, discard = Client(node), args.adopt, args.choose or [], args.discard or []
     if args.dry_run and discard:
         raise Failure("--dry-run cannot be combined with --discard", code=2)
+    lost = data_files.missing(state_path)
+    missing_data = {"missing_data": msgspec.to_builtins(lost)}
     asks = not (args.yes or args.json) and sys.stdin.isatty() and sys.stdout.isatty()
     if args.dry_run or asks:
         found = client.ask("recovery.compare", list[Difference], apply=False, choose=choose)
         if args.json:
-            show_json({"differences": msgspec.to_builtins(found)})
+            show_json({"differences": msgspec.to_builtins(found)} | missing_data)
             return
         _show(found)
         if args.dry_run:
             _show_hints(found)
+            data_files.show_missing(lost)
             return
         if found:
             asking.confirm("Update the database to match the hosts, and accept it?", False)
@@ -49,7 +54,7 @@ def accept(node: Any, args: argparse.Namespace) -> None:
     for copy in discard:
         client.ask("recovery.discard", copy=copy)
     if args.json:
-        show_json(answer | {"differences": msgspec.to_builtins(found), "discarded": discard})
+        show_json(answer | {"differences": msgspec.to_builtins(found), "discarded": discard} | missing_data)
         return
     if found or not asks:
         _show(found)
@@ -60,6 +65,7 @@ def accept(node: Any, args: argparse.Namespace) -> None:
     rows += [[name, f"unreachable, will be notified later: {why}"] for name, why in answer["missing"].items()]
     show_table(["NODE", "RESULT"], rows, empty=f"no other node is known; database {answer['store_id'][:8]} is accepted")
     _show_hints([one for one in found if set(discard).isdisjoint(one.copies)])
+    data_files.show_missing(lost)
 
 
 def _show(found: list[Difference]) -> None:

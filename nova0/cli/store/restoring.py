@@ -11,14 +11,18 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+import msgspec
+
 from nova0.cli import asking
 from nova0.cli.backups.repository import Repository
 from nova0.cli.backups.restoring import unpack_controller
 from nova0.cli.failure import Failure
 from nova0.cli.machine import kept_token, processes, role, start, state
 from nova0.cli.output import Progress
-from nova0.cli.store import access
+from nova0.cli.store import access, data_files
+from nova0.cli.store.carry_over import CarryOver
 from nova0.config import CONF
+from nova0.controller.data_files.audit import Missing
 from nova0.controller.db import witness
 from nova0.controller.db.backends import factory
 from nova0.controller.db.migrations import runner
@@ -75,7 +79,8 @@ def restore(
         held.enter_context(witness.kept_closed(state_path))
         was_up = processes.holder(state_path, "up") is not None
         processes.stop_one(state_path, "controller")
-        aside = "" if keep_store else _put_store(scratch, state_path, location, quiet)
+        carry_over = CarryOver(scratch, state_path)
+        aside = "" if keep_store else _put_store(scratch, state_path, location, carry_over, quiet)
         _put_files(scratch, state_path)
         seen = None if keep_store else witness.read(state_path)
         if seen is not None and (seen.store_id, seen.in_file) != (found.store_id, isinstance(location, Path)):
@@ -83,6 +88,9 @@ def restore(
         kept_token.forget(state_path)
         with access.snapshot(state_path) as store:
             lacking, elsewhere = archive.images_without_bytes(store, state_path), archive.images_elsewhere(store)
+            is_outdated = runner.pending(store)  # With --keep-store, `nova0 store accept` checks the other kinds later.
+        images = [Missing("image", id, "", [f"{archive.IMAGES}/{id}"]) for id in lacking]
+        lost = images if is_outdated else data_files.missing(state_path)
     if was_up:
         _wait_for_controller(state_path)
     steps = ["nova0 node rekey"] * is_new + ["nova0 up --daemon"] * (not was_up) + ["nova0 store accept"]
@@ -94,6 +102,8 @@ def restore(
         "replaced_store": aside or None,
         "images_without_bytes": lacking,
         "images_elsewhere": elsewhere,
+        "missing_data": msgspec.to_builtins(lost),
+        "newer_objects": carry_over.newer_objects,
         "next": steps,
     }
 
@@ -123,23 +133,26 @@ def _checked(scratch: Path, state_path: Path, location: factory.Location) -> wit
     return found
 
 
-def _put_store(scratch: Path, state_path: Path, location: factory.Location, quiet: bool) -> str:
+def _put_store(scratch: Path, state_path: Path, location: factory.Location, carry_over: CarryOver, quiet: bool) -> str:
     """Returns where the store that was there is kept; "" where none was."""
     if isinstance(location, Path):
+        carry_over.run(location)
         aside = witness.set_aside(state_path)
         (scratch / archive.STORE).rename(location)
         atomic_file.sync_folder(state_path)
         return aside
     aside, there, progress = "", witness.look(location), Progress(quiet)
     try:
-        with access.connected(scratch / archive.STORE) as source, access.connected(location, write=True) as target:
+        with access.connected(location, write=True) as target:
             _refuse_if_in_use(target)
             if there is not None and not there.copy_of:
                 runner.run(target)
                 aside = witness.aside_name(state_path)
                 with access.connected(Path(aside), write=True) as kept:
                     copying.replace(target, kept, lambda _, detail: progress.stage("saving the old database", detail))
-            copying.replace(source, target, progress.stage)
+            carry_over.run(Path(aside) if aside else None)
+            with access.connected(scratch / archive.STORE) as source:
+                copying.replace(source, target, progress.stage)
     finally:
         progress.end()
     return aside

@@ -5,7 +5,10 @@ A file's name is relative to the state directory. Call the functions in a transa
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator
+from itertools import chain
+from pathlib import Path
 from typing import NamedTuple
 
 from nova0.controller.db.sql.connection import Connection
@@ -13,9 +16,14 @@ from nova0.controller.image import storage
 from nova0.controller.volume.backups import kept
 
 IMAGE_SHARD = "images"
+S3_OBJECT, S3_UPLOAD = "S3 object", "S3 upload"
+_UUID = "[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}"
+_DATA_FILE = re.compile(
+    rf"images/(?:{_UUID}(?:\.staged)?|backup-{_UUID}(?:-index|-manifest)?)|objects/[0-9a-f]{{2}}/[0-9a-f]{{32}}"
+)
 _S3_OWNERS = {
-    "S3 object": 'SELECT f.id, o.data_id, o.bucket, o."key" FROM s3_file f JOIN s3_object o ON o.data_id = f.data_id',
-    "S3 upload": 'SELECT f.id, u.id, u.bucket, u."key" FROM s3_file f JOIN s3_upload u ON u.id = f.data_id',
+    S3_OBJECT: 'SELECT f.id, o.data_id, o.bucket, o."key" FROM s3_file f JOIN s3_object o ON o.data_id = f.data_id',
+    S3_UPLOAD: 'SELECT f.id, u.id, u.bucket, u."key" FROM s3_file f JOIN s3_upload u ON u.id = f.data_id',
 }
 
 
@@ -33,6 +41,26 @@ def files(store: Connection, shard: str | None = None) -> set[str]:
     if shard != IMAGE_SHARD:
         names.update(map(s3_name, s3_file_ids(store, shard or "")))
     return names
+
+
+def accounted_for(store: Connection) -> set[str]:
+    """Return the files that a row names in any way, including those that are being written or await their removal."""
+    ids = [id for (id,) in store.rows("SELECT id FROM image UNION SELECT image_id FROM image_removal")]
+    backups = store.rows("SELECT coalesce(stored_as, id) FROM volume_backup")
+    return {
+        *(f"images/{id}{ending}" for id in ids for ending in ("", ".staged")),
+        *(f"images/{part}" for (stored_as,) in backups for part in kept.names(stored_as)),
+        *(s3_name(id) for (id,) in store.rows("SELECT id FROM s3_file")),
+    }
+
+
+def on_disk(state_dir: Path) -> Iterator[str]:
+    """Yield the names of all data files, except those that an upload is still writing or committing."""
+    for path in chain(state_dir.glob("images/*"), state_dir.glob("objects/??/*")):
+        name, id = str(path.relative_to(state_dir)), path.name.partition(".")[0]
+        markers = (f"objects/incoming/{id}", f"images/{id}.lock", f"images/copying-{id}")
+        if _DATA_FILE.fullmatch(name) and not any((state_dir / one).exists() for one in markers):
+            yield name
 
 
 def owners(store: Connection, names: Collection[str]) -> dict[Resource, list[str]]:

@@ -50,7 +50,8 @@ def open_for_reading(caller: Caller, bucket: str, key: str) -> tuple[ObjectRow, 
         row, parts = caller.store.read(look_up)
         with suppress(FileNotFoundError):  # Another request has replaced the object since the look-up.
             return row, files.Reader(caller.services.state_dir, parts)
-    raise AwsError("InternalError", "The data of this object is missing on the controller. Restore a backup.", 500)
+    message = "The data of this object is missing on the controller. Upload the object again, or ask the operator."
+    raise AwsError("InternalError", message, 500)
 
 
 def put(

@@ -1,0 +1,74 @@
+"""Updates an unpacked backup with what must not be lost from the database that it is about to replace.
+
+The backup is changed before it is installed, so no controller ever serves it without these changes.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import msgspec
+import peewee
+
+from nova0.cli.failure import Failure
+from nova0.cli.store import access
+from nova0.controller.data_files import audit
+from nova0.controller.db import witness
+from nova0.controller.db.migrations import runner
+from nova0.controller.db.sql.connection import Connection
+from nova0.controller.db.store import StoreDamaged
+from nova0.controller.db.transfer import archive
+from nova0.controller.recovery import lost_objects
+
+
+@dataclass
+class CarryOver:
+    """`scratch` has the unpacked backup. `run` sets the fields after `state_path`."""
+
+    scratch: Path
+    state_path: Path
+    newer_objects: list[str] = field(default_factory=list)
+
+    def run(self, replaced_file: Path | None) -> None:
+        """Do nothing if the replaced database is absent, unreadable or of another cloud. Raises Failure or OSError."""
+        with access.connected(self.scratch / archive.STORE, write=True) as backup:
+            try:
+                with self._opened(replaced_file, backup) as replaced:
+                    self._apply(replaced, backup)
+            except (_Unusable, msgspec.MsgspecError, peewee.PeeweeException, StoreDamaged):
+                pass
+
+    def _apply(self, replaced: Connection, backup: Connection) -> None:
+        lost = audit.missing(backup, self.state_path, self.scratch)
+        with backup.alone():
+            newer_objects = lost_objects.keep_newer_versions(lost, replaced, self.state_path)
+        self.newer_objects = newer_objects
+
+    @contextmanager
+    def _opened(self, file: Path | None, backup: Connection) -> Iterator[Connection]:
+        """Yield the replaced database in the current schema, without changing its file. Raises _Unusable."""
+        try:
+            found = witness.look(file, write=False) if file else None
+            with backup.snapshot():
+                wanted = witness.found_in(backup)
+            if not (file and found and wanted) or found.store_id != wanted.store_id:
+                raise _Unusable("this machine has no database of this cloud")
+            with access.connected(file) as source:
+                if runner.pending(source):
+                    file = self.scratch / "replaced.sqlite"
+                    with closing(sqlite3.connect(file)) as copy:
+                        source.connection().backup(copy)
+                    with access.connected(file, write=True) as outdated:
+                        runner.run(outdated)
+        except (witness.StoreRefused, Failure, sqlite3.Error) as error:
+            raise _Unusable("the replaced database cannot be read") from error
+        with access.connected(file) as replaced:
+            yield replaced
+
+
+class _Unusable(Exception):
+    """The message says why nothing can be taken from the replaced database."""
