@@ -2,7 +2,8 @@
 
 Without --disks, --server or --volume, the command restores the controller, on the same or a new machine. It verifies
 the backup and asks for confirmation. The replaced database is kept as a file, missing images and keys are added, and a
-running controller is restarted while guests keep running.
+running controller is restarted while guests keep running. Credentials and roles that were revoked after the backup stay
+revoked if the replaced database is readable, and resources whose data is missing are named.
 
 With one of these options, it restores data from a directory written by `nova0 backup --all`. It never overwrites an
 existing server or volume (docs/how-to/restore.md).
@@ -26,6 +27,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     what.add_argument("--disks", action="store_true", help="restore all servers and volumes that no host has")
     what.add_argument("--server", metavar="NAME", help="restore one lost or deleted server, with its lost volumes")
     what.add_argument("--volume", metavar="NAME", help="restore one lost or deleted volume")
+    what.add_argument(
+        "--revive-access", action="store_true", help="also undo password changes, revocations and deletions of users"
+    )
     parser.add_argument("--backup", metavar="NAME", help="the backup in the directory (default: the newest)")
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
@@ -52,6 +56,7 @@ def run(args: argparse.Namespace) -> int:
         yes=args.yes,
         quiet=args.json,
         backup=args.backup,
+        revive_access=args.revive_access,
     )
     if args.json:
         show_json(done)
@@ -60,6 +65,12 @@ def run(args: argparse.Namespace) -> int:
     print(f"restored {what} from the backup of {done['made']}")
     if done["replaced_store"]:
         print(f"the previous database was saved as {done['replaced_store']}")
+    if done["revoked"]:
+        say("these changes were made after the backup and remain in effect (--revive-access undoes them too):")
+    for line in done["revoked"]:
+        say(f"- {line}")
+    for line in done["warnings"]:
+        say(f"warning: {line}")
     for name in done["newer_objects"]:
         say(f"S3 object {name} keeps its current content, because the backup does not have the earlier one")
     data_files.show_missing(msgspec.convert(done["missing_data"], list[Missing]))

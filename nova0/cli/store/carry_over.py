@@ -22,31 +22,52 @@ from nova0.controller.db.migrations import runner
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.store import StoreDamaged
 from nova0.controller.db.transfer import archive
-from nova0.controller.recovery import lost_objects
+from nova0.controller.recovery import lineage, lost_objects, revocations
 
 
 @dataclass
 class CarryOver:
-    """`scratch` has the unpacked backup. `run` sets the fields after `state_path`."""
+    """`scratch` has the unpacked backup, which is from `made_at`. `run` sets the last three fields."""
 
     scratch: Path
     state_path: Path
+    made_at: float
+    revive_access: bool
     newer_objects: list[str] = field(default_factory=list)
+    revoked: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
 
     def run(self, replaced_file: Path | None) -> None:
-        """Do nothing if the replaced database is absent, unreadable or of another cloud. Raises Failure or OSError."""
+        """Only warn if the replaced database is absent, unreadable or of another cloud. Raises Failure or OSError."""
         with access.connected(self.scratch / archive.STORE, write=True) as backup:
             try:
                 with self._opened(replaced_file, backup) as replaced:
                     self._apply(replaced, backup)
-            except (_Unusable, msgspec.MsgspecError, peewee.PeeweeException, StoreDamaged):
-                pass
+            except _Unusable as reason:
+                self._warn(str(reason))
+            with backup.alone():
+                lineage.record_restore(self.made_at)
 
     def _apply(self, replaced: Connection, backup: Connection) -> None:
-        lost = audit.missing(backup, self.state_path, self.scratch)
-        with backup.alone():
-            newer_objects = lost_objects.keep_newer_versions(lost, replaced, self.state_path)
-        self.newer_objects = newer_objects
+        lost, revoked, warnings = audit.missing(backup, self.state_path, self.scratch), [], []
+        try:
+            with backup.alone():
+                newer_objects = lost_objects.keep_newer_versions(lost, replaced, self.state_path)
+                is_later = lineage.descends_from_backup(replaced, self.made_at)
+                if is_later and not self.revive_access:
+                    revoked, warnings = revocations.carry_over(replaced), revocations.shared_again(replaced)
+        except (msgspec.MsgspecError, ValueError, peewee.PeeweeException, StoreDamaged) as error:
+            raise _Unusable(f"the replaced database cannot be read ({error})") from error
+        self.newer_objects, self.revoked, self.warnings = newer_objects, revoked, warnings
+        if self.revive_access:
+            self._warn("--revive-access was given")
+        elif not is_later:
+            self._warn("the replaced database does not descend from this backup")
+
+    def _warn(self, reason: str) -> None:
+        self.warnings.append(
+            f"access that was revoked after the backup is valid again, because {reason}. Check {revocations.KINDS}"
+        )
 
     @contextmanager
     def _opened(self, file: Path | None, backup: Connection) -> Iterator[Connection]:

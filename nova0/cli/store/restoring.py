@@ -40,7 +40,7 @@ _OTHERS = (
 
 
 def restore(
-    file: Path, state_path: Path, *, keep_store: bool, yes: bool, quiet: bool, backup: str | None = None
+    file: Path, state_path: Path, *, keep_store: bool, yes: bool, quiet: bool, backup: str | None = None, revive_access: bool = False
 ) -> dict[str, Any]:
     """Restore the controller from a tar file, or from a backup in a repository.
 
@@ -73,13 +73,14 @@ def restore(
         made = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(manifest.made_at))
         if not keep_store:
             question = f"Restore the database of {made} into {factory.connect(location).shown}?"
-            asking.confirm(f"{question} Later changes to the database will be lost. Guests keep running.", yes)
+            kept = "" if revive_access else ", except that revoked access stays revoked where this is known"
+            asking.confirm(f"{question} Later changes to the database will be lost{kept}. Guests keep running.", yes)
         elif witness.look(location, write=False) is None:
             raise Failure("there is no database to keep: set the option `store`, or omit --keep-store")
         held.enter_context(witness.kept_closed(state_path))
         was_up = processes.holder(state_path, "up") is not None
         processes.stop_one(state_path, "controller")
-        carry_over = CarryOver(scratch, state_path)
+        carry_over = CarryOver(scratch, state_path, manifest.made_at, revive_access)
         aside = "" if keep_store else _put_store(scratch, state_path, location, carry_over, quiet)
         _put_files(scratch, state_path)
         seen = None if keep_store else witness.read(state_path)
@@ -104,6 +105,8 @@ def restore(
         "images_elsewhere": elsewhere,
         "missing_data": msgspec.to_builtins(lost),
         "newer_objects": carry_over.newer_objects,
+        "revoked": carry_over.revoked,
+        "warnings": carry_over.warnings,
         "next": steps,
     }
 

@@ -30,7 +30,7 @@ from nova0.objects.cell import MAX_DEPTH, Invitation, LinkRequest
 LOG = logging.getLogger(__name__)
 INVITATION_LIFETIME_S = 3600
 METHOD = "cell"  # This is the authentication method in the identity of a parent.
-_INVITATION = "cell_invitation"
+INVITATION_FACT = "cell_invitation"
 _TOKEN = re.compile(r"([0-9a-f]{64})(?::([A-Za-z0-9._-]{1,128}):([A-Za-z0-9._-]{1,128}))?")
 # The parent cannot reach the Identity API or any other way to obtain a credential that would outlive its link.
 _MEMBER_PATHS = re.compile(
@@ -56,7 +56,7 @@ def invite(caller: Caller) -> str:
         url=services.public_url, secret=secret, certificates="\n".join(certificates), uses_system_trust=is_supplied
     )
     caller.store.write(
-        lambda: FactRow.put(name=_INVITATION, value=[_digest(secret), steady_now() + INVITATION_LIFETIME_S])
+        lambda: FactRow.put(name=INVITATION_FACT, value=[_digest(secret), steady_now() + INVITATION_LIFETIME_S])
     )
     LOG.info("user %s created a cell token", caller.context.user_id)
     return INVITATION_PREFIX + base64.urlsafe_b64encode(msgspec.json.encode(invitation)).decode().rstrip("=")
@@ -66,7 +66,7 @@ def invite(caller: Caller) -> str:
 @transactional
 def revoke(caller: Caller) -> None:
     """Invalidate the parent's credential and any unused token. The parent's projects and servers stay."""
-    had_token = FactRow.delete().where(FactRow.name == _INVITATION).execute()
+    had_token = FactRow.delete().where(FactRow.name == INVITATION_FACT).execute()
     if topology.parent() is None and not had_token:
         raise NotFound("This cloud has no parent.")
     topology.set_parent(None)
@@ -93,7 +93,7 @@ def link(caller: Caller, request: LinkRequest) -> None:
         digest = _digest(request.secret)
         parent = Parent(name=request.name, ancestors=request.ancestors, secret_digest=digest, linked_at=now())
         topology.set_parent(parent)
-        FactRow.delete().where(FactRow.name == _INVITATION).execute()
+        FactRow.delete().where(FactRow.name == INVITATION_FACT).execute()
         if current is None:  # A parent that had removed this cell counts generations from the start again.
             ParentRequestRow.delete().execute()
         if DomainRow.one("id", parent.id) is None:
@@ -154,7 +154,7 @@ def _identity(secret: str, project_id: str | None, user_id: str | None, *, path:
 
 
 def _is_invitation(secret: str) -> bool:
-    row = FactRow.one("name", _INVITATION)
+    row = FactRow.one("name", INVITATION_FACT)
     return row is not None and hmac.compare_digest(row.value[0], _digest(secret)) and steady_now() < row.value[1]
 
 

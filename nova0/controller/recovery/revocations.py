@@ -1,0 +1,215 @@
+"""Withdraws from a restored database the access that was withdrawn after its backup.
+
+Nothing is granted, and no resource is deleted. A user, project or domain that was deleted comes back disabled.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Any, NamedTuple, TypeVar
+
+from msgspec import structs
+
+from nova0.controller.cells import topology
+from nova0.controller.cells.child.access import INVITATION_FACT
+from nova0.controller.compute.consoles.tokens import ConsoleTokenRow
+from nova0.controller.db.base_table import Table, new_id, now
+from nova0.controller.db.compute_tables import KeypairRow
+from nova0.controller.db.identity_tables import (
+    ApplicationCredentialRow,
+    AssignmentRow,
+    CredentialRow,
+    DomainRow,
+    GroupRow,
+    ImplicationRow,
+    MembershipRow,
+    ProjectRow,
+    RevokedTokenRow,
+    RoleRow,
+    TrustRow,
+    UserRow,
+)
+from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
+from nova0.controller.db.network_tables import RbacPolicyRow
+from nova0.controller.db.operation_tables import FactRow
+from nova0.controller.db.sql.connection import Connection
+from nova0.controller.network.wireguard.tables import VpnClientRow, VpnRow
+from nova0.controller.pki.tables import AuthorityRow, CertificateRow
+from nova0.controller.s3.tables import BucketRow, ObjectRow, UploadRow
+from nova0.controller.volume.type_tables import VolumeTransferRow
+
+T = TypeVar("T", bound=Table)
+KINDS = (
+    "passwords, users, projects, roles, tokens, EC2 keys, application credentials, trusts, key pairs, certificates, "
+    "VPN clients, a parent cloud's link, shared images, volume transfers and public S3 ACLs"
+)
+_LOGIN_COLUMNS = ("password_hash", "token_series", "tokens_not_before", "options")
+_PASSWORD_COLUMNS = ("password_history", "password_changed_at", "password_expires_at")
+_VISIBILITIES = ("private", "shared", "community", "public")
+
+
+class _Grant(NamedTuple):
+    """A table whose rows give access. `key` identifies a row in both databases, and `title` describes it."""
+
+    table: type[Table]
+    key: tuple[str, ...]
+    title: str
+
+
+GRANTS = (
+    _Grant(CredentialRow, ("id",), "{type} credential {id:.8} of {user_id}"),
+    _Grant(ApplicationCredentialRow, ("id",), "application credential {name} of {user_id}"),
+    _Grant(TrustRow, ("id",), "trust {id} of {trustor_user_id}"),
+    _Grant(AssignmentRow, ("actor_id", "target_id", "role_id", "inherited"), "role {role_id} of {actor_id} on {target_id}"),
+    _Grant(MembershipRow, ("user_id", "group_id"), "membership of {user_id} in group {group_id}"),
+    _Grant(ImplicationRow, ("prior_id", "implied_id"), "implication of role {implied_id} by {prior_id}"),
+    _Grant(KeypairRow, ("user_id", "name", "fingerprint"), "key pair {name} of {user_id}"),
+    _Grant(VpnClientRow, ("id",), "VPN client {name}"),
+    _Grant(ImageMemberRow, ("image_id", "member_id"), "access of {member_id} to image {image_id}"),
+    _Grant(ConsoleTokenRow, ("digest",), "a console token of server {server_id}"),
+)
+
+
+def carry_over(replaced: Connection) -> list[str]:
+    """Change the database of the current transaction, and return a line for each withdrawal.
+
+    `replaced` must be a later state of the same database, because a grant that it lacks counts as revoked."""
+    comparison = _Comparison(replaced)
+    steps: tuple[Callable[[], Iterator[str]], ...] = (
+        comparison.accounts,
+        comparison.passwords,
+        comparison.grants,
+        comparison.changed_grants,
+        comparison.tokens,
+        comparison.certificates,
+        comparison.parent,
+        comparison.images,
+        comparison.public_data,
+    )
+    return [line for step in steps for line in step()]
+
+
+def shared_again(replaced: Connection) -> list[str]:
+    """Describe the network sharing that the restore brings back. It stays, because restored ports can depend on it."""
+    pairs = _Comparison(replaced).pairs(RbacPolicyRow, "object_id", "target_tenant", "action")
+    return [f"network {old.object_id} is available to project {old.target_tenant} again" for old, new in pairs if not new]
+
+
+class _Comparison:
+    def __init__(self, replaced: Connection) -> None:
+        self._replaced = replaced
+
+    def later(self, table: type[T], condition: str = "TRUE", *values: Any) -> list[T]:
+        with self._replaced.bound():
+            return table.where(condition, *values)
+
+    def pairs(self, table: type[T], *key: str) -> list[tuple[T, T | None]]:
+        """Return each restored row with the row that has the same key in the replaced database."""
+        later = {tuple(getattr(row, name) for name in key): row for row in self.later(table)}
+        return [(row, later.get(tuple(getattr(row, name) for name in key))) for row in table.where("TRUE")]
+
+    def accounts(self) -> Iterator[str]:
+        tables: dict[str, Any] = {"user": UserRow, "project": ProjectRow, "domain": DomainRow}
+        for kind, table in tables.items():
+            for old, new in self.pairs(table, "id"):
+                if old.enabled and not (new and new.enabled):
+                    table.change({"id": old.id}, enabled=False)
+                    yield f"{kind} {old.name} is disabled" + ("" if new else ", because it had been deleted")
+
+    def passwords(self) -> Iterator[str]:
+        for old, new in self.pairs(UserRow, "id"):
+            if new is None:  # Enabling the user again must not revive the old password and tokens.
+                UserRow.change({"id": old.id}, password_hash=None, token_series=new_id())
+            elif any(getattr(old, name) != getattr(new, name) for name in _LOGIN_COLUMNS):
+                columns = {name: getattr(new, name) for name in (*_LOGIN_COLUMNS, *_PASSWORD_COLUMNS)}
+                UserRow.change({"id": old.id}, **columns)
+                for seed in self.later(CredentialRow, "user_id = ? AND type = 'totp'", old.id):
+                    CredentialRow.put(**seed.__data__)  # The current login rules may require it.
+                yield f"user {old.name} keeps the current password and login rules"
+
+    def grants(self) -> Iterator[str]:
+        named: tuple[Any, ...] = (UserRow, GroupRow, ProjectRow, DomainRow, RoleRow)
+        names = {row.id: row.name for table in named for row in table.where("TRUE")}
+        for table, key, title in GRANTS:
+            for old, new in self.pairs(table, *key):
+                if new is None:
+                    old.delete_instance()
+                    shown = {
+                        column: names.get(value, value) if column.endswith("_id") else value
+                        for column, value in old.__data__.items()
+                    }
+                    yield f"{title.format(**shown)} is revoked"
+        for old_vpn, new_vpn in self.pairs(VpnRow, "id"):
+            if new_vpn is None or new_vpn.revision != old_vpn.revision:  # Its host must apply the new list of clients.
+                VpnRow.change({"id": old_vpn.id}, revision=max(old_vpn.revision, (new_vpn or old_vpn).revision) + 1)
+
+    def changed_grants(self) -> Iterator[str]:
+        for old, new in self.pairs(CredentialRow, "id"):
+            if new and old.__data__ != new.__data__:
+                CredentialRow.put(**new.__data__)
+                yield f"{old.type} credential {old.id:.8} keeps its current secret"
+        for trust, used in self.pairs(TrustRow, "id"):
+            if used and used.remaining_uses != trust.remaining_uses:
+                TrustRow.change({"id": trust.id}, remaining_uses=used.remaining_uses)
+                yield f"trust {trust.id} has {used.remaining_uses} uses left"
+        for transfer, pending in self.pairs(VolumeTransferRow, "id"):
+            if pending is None:  # The row stays, because deleting the transfer also resets the status of its volume.
+                VolumeTransferRow.change({"id": transfer.id}, key_hash="")
+                yield f"the key of volume transfer {transfer.id} is revoked"
+
+    def tokens(self) -> Iterator[str]:
+        revoked = [row for row in self.later(RevokedTokenRow) if not RevokedTokenRow.one("audit_id", row.audit_id)]
+        for row in revoked:
+            RevokedTokenRow.create(**row.__data__)
+        if revoked:
+            yield f"revoked tokens stay revoked ({len(revoked)})"
+
+    def certificates(self) -> Iterator[str]:
+        """Keep the revocation lists complete. A newer certificate is still valid, so it must remain revocable too."""
+        for authority in self.later(AuthorityRow):
+            if ProjectRow.one("id", authority.project_id) and not AuthorityRow.one("project_id", authority.project_id):
+                AuthorityRow.create(**authority.__data__)
+        for old, new in self.pairs(CertificateRow, "serial"):
+            if old.revoked_at is None and (new is None or new.revoked_at) and old.expires_at > now():
+                CertificateRow.change({"serial": old.serial}, revoked_at=new.revoked_at if new else now())
+                yield f"certificate {old.serial} is revoked"
+        for row in self.later(CertificateRow):
+            if AuthorityRow.one("project_id", row.project_id) and not CertificateRow.one("serial", row.serial):
+                CertificateRow.create(**row.__data__)
+
+    def parent(self) -> Iterator[str]:
+        with self._replaced.bound():
+            new, invitation = topology.parent(), FactRow.one("name", INVITATION_FACT)
+        if (old := topology.parent()) and old != new:
+            topology.set_parent(new if new and new.id == old.id else None)
+            yield "the earlier credential of the parent cloud is revoked"
+        if (row := FactRow.one("name", INVITATION_FACT)) and not (invitation and invitation.value == row.value):
+            row.delete_instance()
+            yield "an unused cell token is revoked"
+
+    def images(self) -> Iterator[str]:
+        for old, new in self.pairs(ImageRow, "id"):
+            if new is None or new.deleted_at is not None:
+                continue
+            if _VISIBILITIES.index(new.visibility) < _VISIBILITIES.index(old.visibility):
+                ImageRow.change({"id": old.id}, visibility=new.visibility)
+                yield f"image {old.id} is {new.visibility}"
+            if (old.status, new.status) == ("active", "deactivated"):
+                ImageRow.change({"id": old.id}, status=new.status)
+                yield f"image {old.id} is deactivated"
+
+    def public_data(self) -> Iterator[str]:
+        """Keep a bucket or a key public only if it is still public. Deleting it has also ended its publication."""
+        for old, new in self.pairs(BucketRow, "name", "project_id"):
+            if old.public and not (new and new.public):
+                BucketRow.change({"name": old.name}, public=False)
+                yield f"bucket {old.name} is private"
+        tables: tuple[Any, ...] = (ObjectRow, UploadRow)
+        for table in tables:
+            for row in table.where("attributes LIKE ?", '%"public"%'):
+                current = self.later(ObjectRow, 'bucket = ? AND "key" = ?', row.bucket, row.key)
+                pending = self.later(UploadRow, "id = ?", row.id) if table is UploadRow else []
+                if row.attributes.public and not any(one.attributes.public for one in (*current, *pending)):
+                    where = {"id": row.id} if table is UploadRow else {"bucket": row.bucket, "key": row.key}
+                    table.change(where, attributes=structs.replace(row.attributes, public=False))
+                    yield f"S3 object {row.bucket}/{row.key} is private"

@@ -1,0 +1,105 @@
+"""What a restore takes from the database that it replaces. tests/faults/test_restored_access.py covers the APIs."""
+
+import shutil
+from contextlib import closing, contextmanager
+
+import pytest
+
+from nova0.cli.store.carry_over import CarryOver
+from nova0.controller.cells import topology
+from nova0.controller.db import facts
+from nova0.controller.db.backends import factory
+from nova0.controller.db.identity_tables import CredentialRow, MembershipRow, ProjectRow, TrustRow, UserRow
+from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.db.network_tables import RbacPolicyRow
+from nova0.controller.network.wireguard.tables import VpnClientRow, VpnRow
+from nova0.controller.volume.type_tables import VolumeTransferRow
+from tests import stores
+
+pytestmark = [pytest.mark.quick, pytest.mark.once]
+
+
+@contextmanager
+def opened(file):
+    with closing(factory.connect(file, write=True)) as connection, connection.alone():
+        yield connection
+
+
+@pytest.fixture
+def files(tmp_path):
+    """Return a backup and the database that it replaces, which are the same so far."""
+    backup, replaced = tmp_path / "store.sqlite", tmp_path / "state/store.sqlite"
+    stores.create(replaced)
+    with opened(replaced):
+        facts.opened("cluster")
+        UserRow.create(id="u", name="ada", password_hash="hash")
+        ProjectRow.create(id="p", name="lab")
+        MembershipRow.create(user_id="u", group_id="g")
+        CredentialRow.create(id="c", user_id="u", type="ec2", sealed="old", series="")
+        TrustRow.create(id="t", trustor_user_id="u", trustee_user_id="u", impersonation=False, remaining_uses=2)
+        VpnRow.create(id="v", project_id="p", network_id="n", port_id="port", host="lab1", listen_port=1)
+        for name in ("kept", "stolen"):
+            VpnClientRow.create(id=name, vpn_id="v", name=name, public_key="key", address=name)
+        VolumeTransferRow.create(id="x", volume_id="volume", project_id="p", key_hash="hash")
+        ImageRow.create(id="i", visibility="public", status="active", stores="s3")
+        RbacPolicyRow.create(project_id="p", object_id="n", target_tenant="q", action="access_as_shared")
+        topology.set_parent(topology.Parent(name="east", ancestors=["top"], secret_digest="old", linked_at=1))
+    shutil.copy(replaced, backup)
+    return backup, replaced
+
+
+def carry_over(backup, replaced):
+    done = CarryOver(backup.parent, backup.parent / "state", made_at=1.0, revive_access=False)
+    done.run(replaced)
+    return done
+
+
+def test_nothing_is_revoked_if_nothing_has_changed(files):
+    done = carry_over(*files)
+    assert (done.revoked, done.warnings) == ([], [])
+
+
+def test_each_withdrawal_is_carried_over(files):
+    backup, replaced = files
+    with opened(replaced):
+        UserRow.change({"id": "u"}, options={"multi_factor_auth_enabled": True})
+        CredentialRow.create(id="seed", user_id="u", type="totp", sealed="seed", series="")
+        CredentialRow.change({"id": "c"}, sealed="new")
+        TrustRow.change({"id": "t"}, remaining_uses=0)
+        VpnClientRow.known("id", "stolen").delete_instance()
+        VpnRow.change({"id": "v"}, revision=7)
+        ImageRow.change({"id": "i"}, visibility="private", status="deactivated")
+        for table in (ProjectRow, MembershipRow, VolumeTransferRow, RbacPolicyRow):
+            table.delete().execute()
+        topology.set_parent(None)
+    done = carry_over(backup, replaced)
+    assert "VPN client stolen is revoked" in done.revoked and "membership of ada in group g is revoked" in done.revoked
+    assert done.warnings == ["network n is available to project q again"]
+    with opened(backup):
+        assert UserRow.known("id", "u").options and not ProjectRow.known("id", "p").enabled
+        assert {row.id: row.sealed for row in CredentialRow.select()} == {"c": "new", "seed": "seed"}
+        assert TrustRow.known("id", "t").remaining_uses == 0 and not MembershipRow.select().exists()
+        assert [row.id for row in VpnClientRow.select()] == ["kept"] and VpnRow.known("id", "v").revision > 7
+        assert VolumeTransferRow.known("id", "x").key_hash == "" and topology.parent() is None
+        assert ((image := ImageRow.known("id", "i")).visibility, image.status) == ("private", "deactivated")
+
+
+@pytest.mark.parametrize("fault", ["absent", "garbage", "another cloud", "a lost table", "a newer schema"])
+def test_an_unusable_database_changes_nothing_and_causes_a_warning(files, fault):
+    backup, replaced = files
+    with opened(replaced) as connection:
+        UserRow.delete().execute()
+        if fault == "another cloud":
+            connection.execute_sql("UPDATE fact SET value = '\"other\"' WHERE name = 'store_id'")
+        elif fault == "a lost table":
+            connection.execute_sql("DROP TABLE certificate")
+        elif fault == "a newer schema":
+            connection.set_schema_version(9999)
+    if fault == "absent":
+        replaced.unlink()
+    elif fault == "garbage":
+        replaced.write_bytes(b"garbage")
+    done = carry_over(backup, replaced)
+    assert done.revoked == [] and "is valid again" in done.warnings[0] and "VPN clients" in done.warnings[0]
+    with opened(backup):
+        assert UserRow.known("id", "u").enabled
