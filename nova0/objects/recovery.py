@@ -43,5 +43,6 @@ class Difference(msgspec.Struct, kw_only=True):
     state: Literal["moved", "changed", "new", "missing", "conflict", "busy", "unreachable"]
     detail: str
     copies: list[str] = []  # Each is ID@HOST.
+    lost: list[str] = []  # An adoption cannot bring these attributes back.
     applied: bool = False
     error: str = ""

@@ -1,4 +1,4 @@
-"""After a restore, every resource is readable or is named as lost."""
+"""After a restore, every resource is complete, or what it lacks is named."""
 
 import json
 
@@ -7,6 +7,7 @@ import pytest
 from tests import stores
 from tests.aws.clouds import error_of, running
 from tests.faults.lab import upload
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.postgresql
 
@@ -69,3 +70,48 @@ def test_lost_data_is_named_until_it_is_deleted(cloud, tmp_path):
     assert stores.sql(cloud.store, "SELECT objects, size FROM s3_bucket") == [(3, 14)]
     cloud.admin.ask("DELETE", "image", f"/images/{image}")
     assert [level for level, _ in data_findings(machine)] == ["ok"]
+
+
+def test_adopted_servers_and_volumes_keep_what_only_the_database_knew(cloud, tmp_path):
+    machine, account = cloud.machine, cloud.account()
+    ec2, member = account.ec2, account.openstack
+    account.wait(account.run()["InstanceId"], "running")  # This creates the default VPC.
+    group = member.post("compute", "/os-server-groups", {"server_group": {"name": "g", "policy": "soft-affinity"}})
+    kind = cloud.admin.post("block-storage", "/types", {"volume_type": {"name": "secret"}})["volume_type"]["id"]
+    encryption = {"provider": "luks", "control_location": "front-end"}
+    cloud.admin.post("block-storage", f"/types/{kind}/encryption", {"encryption": encryption})
+    machine.run("backup", backup := str(tmp_path / "n.tar"))
+
+    tags = [{"ResourceType": "instance", "Tags": [{"Key": "env", "Value": "prod"}]}]
+    wanted = {"DisableApiTermination": True, "ClientToken": "once", "TagSpecifications": tags}
+    account.wait(instance := account.run(**wanted)["InstanceId"], "running")
+    image = member.get("image", "/images", name="tiny")["images"][0]["id"]
+    flavor = next(one["id"] for one in member.get("compute", "/flavors")["flavors"] if one["name"] == "m1.nano")
+    body = {"name": "db", "imageRef": image, "flavorRef": flavor, "networks": "none", "description": "d", "tags": ["t"]}
+    hints = {"os:scheduler_hints": {"group": group["server_group"]["id"]}}
+    server = "/servers/" + member.post("compute", "/servers", {"server": body} | hints)["server"]["id"]
+    wait_until(lambda: member.get("compute", server)["server"]["status"] == "ACTIVE")
+    member.post("compute", f"{server}/action", {"lock": {"locked_reason": "audit"}})
+    body = {"size": 1, "volume_type": "secret", "description": "d", "metadata": {"a": "b"}}
+    volume = member.post("block-storage", "/volumes", {"volume": body})["volume"]["id"]
+    wait_until(lambda: member.get("block-storage", f"/volumes/{volume}")["volume"]["status"] == "available")
+    snapshot = member.post("block-storage", "/snapshots", {"snapshot": {"volume_id": volume}})["snapshot"]["id"]
+    wait_until(lambda: member.get("block-storage", f"/snapshots/{snapshot}")["snapshot"]["status"] == "available")
+
+    def attributes():
+        shown, disk = member.get("compute", server)["server"], member.get("block-storage", f"/volumes/{volume}")["volume"]
+        return (
+            [shown[name] for name in ("description", "tags", "locked", "locked_reason", "server_groups")],
+            [disk[name] for name in ("description", "metadata", "encrypted", "created_at")],
+            [account.instance(instance)[name] for name in ("Tags", "ClientToken", "InstanceType", "SecurityGroups")],
+        )
+
+    before = attributes()
+    for _ in range(2):  # The second restore replaces a database that does not have these resources either.
+        machine.run("restore", backup, "--yes")
+    found = machine.json("store", "accept", "--adopt")["differences"]
+    assert [(one["kind"], one["error"], one["lost"]) for one in found] == [("volume", "", ["snapshots"]), *[("server", "", [])] * 2]
+    assert attributes() == before
+    assert error_of(ec2.terminate_instances, InstanceIds=[instance]) == "OperationNotPermitted"
+    assert account.run(**wanted)["InstanceId"] == instance
+    assert not (machine.state / "adoptable.json").exists()

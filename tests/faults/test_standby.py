@@ -71,7 +71,9 @@ def test_a_promoted_standby_takes_over_and_the_old_controller_returns_as_a_host(
     second.run("up", "--daemon")
     refusal = second.run("standby", "promote", code=2).stderr
     assert "of changes before lab1 became unreachable will be lost" in refusal
-    assert "server late: is on lab3, and is newer than the database (adopted)" in second.drill(PAGE, "promote")
+    promoted = second.drill(PAGE, "promote")
+    assert "server late: is on lab3, and is newer than the database (adopted)" in promoted
+    assert "server late loses these, which its owner must set again: lock, deletion protection, tags" in promoted
     assert not list(second.state.rglob("root.key")) and not (second.state / "standby").exists()
     assert names(cloud) == ["late", "on-lab1", "on-lab2", "on-lab3"]  # The token and the port are the same.
     assert download(cloud, image) == b"image data" * 200_000

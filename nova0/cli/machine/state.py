@@ -18,7 +18,7 @@ _TEXT = "This folder is nova0's. `nova0 destroy --purge` or `nova0 leave --purge
 _ROLE = ("role.*", "leaving.json*", "outside.json*")  # last: by these an interrupted removal is gone on with
 OURS = (
     *("run", "log", "mesh", "own", "secrets", "tls", "token.key*", "volume.kek", "store.sqlite*"),
-    *("standby", "standby.json", "demoted"),
+    *("standby", "standby.json", "demoted", "adoptable.json"),
     *("images", "objects", "build", "instances", "instances-records", "networks", "libvirt", "ssh"),
     *("lxc", "uml", "baremetal"),
     *("kvm.json*", "host-options.json*", "fake-guests.*", "fake-networks.*", "exposed-ports.*", "underlay"),

@@ -75,6 +75,8 @@ def _show(found: list[Difference]) -> None:
         verb = "adopted" if one.state == "new" else "updated"
         outcome = f" ({verb})" if one.applied else f". NOT {verb.upper()}: {one.error}" if one.error else ""
         say(f"{one.kind} {one.name or one.id}: {one.detail}{outcome}")
+        if one.lost and not one.error:
+            say(f"{one.kind} {one.name or one.id} loses these, which its owner must set again: {', '.join(one.lost)}")
         for copy in one.copies if one.state == "conflict" else ():
             print(f"    {copy}")
 

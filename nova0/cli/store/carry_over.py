@@ -22,7 +22,7 @@ from nova0.controller.db.migrations import runner
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.store import StoreDamaged
 from nova0.controller.db.transfer import archive
-from nova0.controller.recovery import lineage, lost_objects, revocations
+from nova0.controller.recovery import adoption, lineage, lost_objects, revocations
 
 
 @dataclass
@@ -53,6 +53,7 @@ class CarryOver:
         try:
             with backup.alone():
                 newer_objects = lost_objects.keep_newer_versions(lost, replaced, self.state_path)
+                adoption.update(self.state_path, adoption.collect(replaced))
                 is_later = lineage.descends_from_backup(replaced, self.made_at)
                 if is_later and not self.revive_access:
                     revoked, warnings = revocations.carry_over(replaced), revocations.shared_again(replaced)

@@ -9,7 +9,7 @@ from nova0.controller.conductor.operation import OperationContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow
 from nova0.controller.errors import ApiError
-from nova0.controller.recovery import differences, kept_copies, volume_rows
+from nova0.controller.recovery import adoption, differences, kept_copies, volume_rows
 from nova0.controller.recovery.differences import Finding
 from nova0.controller.recovery.inventory import Inventory
 from nova0.controller.volume.tables import VolumeRow
@@ -47,6 +47,7 @@ def compare(context: OperationContext, *, apply: bool, adopt: bool, choose: Coll
         for volume_id in list(inventory.volumes):
             store.write(partial(volume_rows.follow_exports, inventory, volume_id, updated))
         if updated:
+            adoption.update(context.state_dir, {}, removed=updated)
             context.networks_changed(store.read(lambda: [row.id for row in NetworkRow.select(NetworkRow.id)]))
     hosts = [
         Difference(kind="host", id=host, name=host, state="unreachable", detail=f"was not compared: {reason}")

@@ -10,7 +10,7 @@ from typing import Any
 from nova0.controller.db.compute_tables import InstanceRow, PastInstanceRow
 from nova0.controller.hosts import deferred_calls, migrations
 from nova0.controller.network import facade as networks
-from nova0.controller.recovery import server_rows, volume_rows
+from nova0.controller.recovery import adoption, server_rows, volume_rows
 from nova0.controller.recovery.inventory import Inventory
 from nova0.controller.volume import attachments
 from nova0.controller.volume.tables import VolumeRow
@@ -38,7 +38,7 @@ def of_server(inventory: Inventory, uuid: str, choose: Collection[str]) -> Findi
     if row is None or row.deleted_at is not None:
         deleted = row or PastInstanceRow.one("uuid", uuid)
         newer = {at: one for at, one in copies.items() if not deleted or one.guest.generation > deleted.generation}
-        return _new_server(uuid, newer) if newer else None
+        return _new_server(inventory, uuid, newer) if newer else None
     if all(_replacements(one.guest.generation) <= _replacements(row.generation) for one in copies.values()):
         migration = migrations.unconfirmed(uuid)
         expected = {debt.host for debt in deferred_calls.of_server(uuid)} | {
@@ -74,9 +74,10 @@ def of_server(inventory: Inventory, uuid: str, choose: Collection[str]) -> Findi
     return found
 
 
-def _new_server(uuid: str, copies: dict[str, ServerCopy]) -> Finding:
+def _new_server(inventory: Inventory, uuid: str, copies: dict[str, ServerCopy]) -> Finding:
     host = _newest(copies)
     instance = copies[host].instance
+    details = inventory.details(uuid, instance.project_id) if instance else None
     shown = Difference(
         kind="server",
         id=uuid,
@@ -84,8 +85,9 @@ def _new_server(uuid: str, copies: dict[str, ServerCopy]) -> Finding:
         state="new",
         detail=f"is on {host}, and is newer than the database",
         copies=[f"{uuid}@{at}" for at in sorted(copies)],
+        lost=details.lost if details else adoption.UNKNOWN["server"],
     )
-    return Finding(shown, partial(server_rows.adopt, uuid, host, copies), is_optional=True)
+    return Finding(shown, partial(server_rows.adopt, uuid, host, copies, details), is_optional=True)
 
 
 def _replacements(generation: int) -> int:
@@ -139,7 +141,10 @@ def of_volume(inventory: Inventory, id: str, choose: Collection[str], is_needed:
     newest = max(copies, key=lambda one: copies[one][1].volume.generation)
     host, volume = copies[newest][0], copies[newest][1].volume
     if row is None:
-        found = finding("new", f"is on {host}, and is newer than the database", newest)
+        found = finding("new", f"is on {host}, and is newer than the database")
+        details = inventory.details(id, volume.label.project_id) if volume.label else None
+        found.update = partial(volume_rows.adopt, id, *copies[newest], details)
+        found.difference.lost = details.lost if details else adoption.UNKNOWN["volume"]
         found.is_optional = not is_needed
         return found
     current = f"{row.id_in_pool}@{row.host}"

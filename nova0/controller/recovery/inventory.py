@@ -16,6 +16,7 @@ from nova0.controller.conductor.reports import HIGHEST_ADOPTED
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
+from nova0.controller.recovery import adoption
 from nova0.controller.volume import orders
 from nova0.controller.volume.scheduler import pools
 from nova0.controller.volume.tables import VolumeRow
@@ -42,11 +43,17 @@ class Inventory:
         self.answered: set[str] = set()
         self.ahead: set[str] = set()  # These hosts have seen a newer or a different store.
         self.failed: dict[str, str] = {}  # host -> reason
+        self._details = adoption.load(context.state_dir)
         forced_down = context.store.read(lambda: {row.host: row.forced_down for row in HostRow.select()})
         alive = context.liveness.alive()
         gone = ({host for host, down in forced_down.items() if down} | set(context.liveness.evicted())) - alive
         self._ids, self._in_shared_pools = context.store.read(self._stored_volumes)
         Pool(MAX_CONCURRENT).map(self._ask, sorted((set(forced_down) | alive) - gone))
+
+    def details(self, id: str, project_id: str) -> adoption.Details | None:
+        """Return what the replaced database knew about a newer resource, if it agrees with the host on the owner."""
+        found = self._details.get(id)
+        return found if found and found.project_id == project_id else None
 
     def is_busy(self, subject: str) -> bool:
         """In a transaction, return whether an operation may have changed the subject since the hosts answered."""

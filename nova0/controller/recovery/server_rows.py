@@ -21,7 +21,7 @@ from nova0.controller.db.store import Topic, notify
 from nova0.controller.errors import Conflict
 from nova0.controller.hosts import deferred_calls, migrations, zones
 from nova0.controller.network import facade as networks
-from nova0.controller.recovery import kept_copies, port_rows, volume_rows
+from nova0.controller.recovery import adoption, kept_copies, port_rows, volume_rows
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.request import Request
 from nova0.objects.backup import SavedServer
@@ -37,9 +37,9 @@ _STATES = {
 }
 
 
-def adopt(uuid: str, host: str, copies: dict[str, ServerCopy]) -> list[str]:
+def adopt(uuid: str, host: str, copies: dict[str, ServerCopy], details: adoption.Details | None) -> list[str]:
     """Create the rows of a guest that is newer than the store, and return notes for the administrator."""
-    saved = _described(host, copies[host])
+    saved = _described(host, copies[host], details)
     other = InstanceRow.one("id", saved.instance.number)
     if other is not None and other.uuid != uuid:  # The number is part of the guest's name in the hypervisor.
         raise Conflict(
@@ -47,7 +47,10 @@ def adopt(uuid: str, host: str, copies: dict[str, ServerCopy]) -> list[str]:
         )
     port_rows.refuse_taken_addresses(saved.instance)
     create(saved)
-    return follow(uuid, host, copies)
+    if details:
+        set_instance(uuid, **details.columns)
+        adoption.restore_relations(uuid, details)
+    return follow(uuid, host, copies, details)
 
 
 def create(saved: SavedServer) -> None:
@@ -85,9 +88,9 @@ def create(saved: SavedServer) -> None:
     DATABASE.skip_used_ids("instance")
 
 
-def follow(uuid: str, host: str, copies: dict[str, ServerCopy]) -> list[str]:
+def follow(uuid: str, host: str, copies: dict[str, ServerCopy], details: adoption.Details | None = None) -> list[str]:
     """Make the guest on `host` the server, with its claim, ports and volumes. Return notes for the administrator."""
-    row, saved, guest = InstanceRow.known("uuid", uuid), _described(host, copies[host]), copies[host].guest
+    row, saved, guest = InstanceRow.known("uuid", uuid), _described(host, copies[host], details), copies[host].guest
     instance = saved.instance
     if instance.project_id != row.project_id:
         raise Conflict(f"{host} reports another project for the server. Check whether that host is compromised.")
@@ -134,7 +137,16 @@ def unplace(row: InstanceRow) -> None:
     notify(Topic.HOSTS)
 
 
-def _described(host: str, copy: ServerCopy) -> SavedServer:
+def _described(host: str, copy: ServerCopy, details: adoption.Details | None) -> SavedServer:
     if copy.instance is None:
         raise Conflict(f"{host} has lost its record of the guest. Use `nova0 import` on the guest's disk file.")
-    return SavedServer(instance=copy.instance, host=host, runs=copy.guest.power_state == PowerState.RUNNING)
+    saved = SavedServer(instance=copy.instance, host=host, runs=copy.guest.power_state == PowerState.RUNNING)
+    if details is None or details.spec is None:
+        return saved
+    networks_of = {port.id: port.network_id for port in copy.instance.ports}
+    return replace(
+        saved,
+        spec=replace(details.spec, **copy.instance.for_host()),
+        port_groups={id: groups for id, (network, groups) in details.ports.items() if networks_of.get(id) == network},
+        delete_on_termination=details.delete_on_termination,
+    )

@@ -9,6 +9,7 @@ from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.identity_tables import ProjectRow
 from nova0.controller.errors import Conflict
 from nova0.controller.hosts import deferred_calls, zones
+from nova0.controller.recovery import adoption
 from nova0.controller.recovery.inventory import Inventory
 from nova0.controller.volume import attachments, types, usage, work
 from nova0.controller.volume.tables import (
@@ -61,13 +62,24 @@ def create(saved: SavedVolume) -> VolumeRow:
     return row
 
 
+def adopt(volume_id: str, host: str, copy: VolumeCopy, details: adoption.Details | None) -> list[str]:
+    """Create the row of a volume that is newer than the store."""
+    volume = copy.volume
+    if volume.label is None:
+        raise Conflict(f"Its owner is unknown. Use `nova0 export --local --volume` on {host} to save its data.")
+    if VolumeRow.one("id", volume_id) is None:
+        create(SavedVolume(volume=volume, label=volume.label, host=host, wrapped_key=details.wrapped_key if details else None))
+        if details:
+            VolumeRow.change({"id": volume_id}, **details.columns)
+            adoption.restore_relations(volume_id, details)
+    return follow(volume_id, host, copy)
+
+
 def follow(volume_id: str, host: str, copy: VolumeCopy) -> list[str]:
-    """Make a copy the volume, and create the volume's row if the store has none."""
+    """Make a copy the volume."""
     volume, row = copy.volume, VolumeRow.one("id", volume_id)
     if row is None:
-        if volume.label is None:
-            raise Conflict(f"Its owner is unknown. Use `nova0 export --local --volume` on {host} to save its data.")
-        row = create(SavedVolume(volume=volume, label=volume.label, host=host))
+        raise Conflict("The volume has been deleted in the meantime. Run the command again.")
     if volume.encrypted != (row.key_id is not None):
         raise Conflict(f"The copy on {host} and the database disagree on whether the volume is encrypted.")
     if volume.size_gb != row.size_gb:

@@ -9,10 +9,13 @@ from nova0.cli.store.carry_over import CarryOver
 from nova0.controller.cells import topology
 from nova0.controller.db import facts
 from nova0.controller.db.backends import factory
+from nova0.controller.db.compute_tables import UNREADABLE, InstanceRow, spec_columns
 from nova0.controller.db.identity_tables import CredentialRow, MembershipRow, ProjectRow, TrustRow, UserRow
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.network_tables import RbacPolicyRow
 from nova0.controller.network.wireguard.tables import VpnClientRow, VpnRow
+from nova0.controller.recovery import adoption
+from nova0.controller.volume.tables import VolumeRow
 from nova0.controller.volume.type_tables import VolumeTransferRow
 from tests import stores
 
@@ -103,3 +106,27 @@ def test_an_unusable_database_changes_nothing_and_causes_a_warning(files, fault)
     assert done.revoked == [] and "is valid again" in done.warnings[0] and "VPN clients" in done.warnings[0]
     with opened(backup):
         assert UserRow.known("id", "u").enabled
+
+
+# An adoption takes these columns from the host's record, or computes them again.
+FROM_THE_HOST = {
+    InstanceRow: "id uuid generation project_id user_id reservation_id created_at user_data encrypted_password "
+    "vm_state task_state power_state host node availability_zone updated_at",
+    VolumeRow: "id project_id user_id size_gb status type_id multiattach zone host backend generation name_id updated_at",
+}
+# These describe work in progress, statistics, or a server that has no guest on a host of this cloud.
+NOT_ADOPTED = {
+    InstanceRow: "admin_password progress rests_since bandwidth terminated_at deleted_at shelved_image_id cell "
+    "cell_generation cell_report cell_digest cell_updated_at unreachable_cell",
+    VolumeRow: "migration_status",
+}
+
+
+def test_every_column_of_a_server_or_volume_has_a_source_when_it_is_adopted():
+    """A new column must be added to the lists in recovery/adoption.py, unless it belongs to one of the groups above."""
+    saved = {
+        InstanceRow: [*adoption.SERVER_COLUMNS, *spec_columns(UNREADABLE)],
+        VolumeRow: [*adoption.VOLUME_COLUMNS, "key_id"],
+    }
+    for table, names in saved.items():
+        assert sorted([*names, *FROM_THE_HOST[table].split(), *NOT_ADOPTED[table].split()]) == sorted(table._meta.fields)
