@@ -29,7 +29,9 @@ class User:
 
     def __init__(self, cloud, project):
         admin, self.cloud, self.project = cloud.admin, cloud, project
-        self.id = admin.post("identity", "/users", {"user": {"name": uuid.uuid4().hex, "password": "first"}})["user"]["id"]
+        self.id = admin.post("identity", "/users", {"user": {"name": uuid.uuid4().hex, "password": "first"}})["user"][
+            "id"
+        ]
         self.path = f"/users/{self.id}"
         self.role = admin.get("identity", "/roles", name="member")["roles"][0]["id"]
         self.grant = f"/projects/{project}{self.path}/roles/{self.role}"

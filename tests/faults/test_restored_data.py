@@ -99,7 +99,10 @@ def test_adopted_servers_and_volumes_keep_what_only_the_database_knew(cloud, tmp
     wait_until(lambda: member.get("block-storage", f"/snapshots/{snapshot}")["snapshot"]["status"] == "available")
 
     def attributes():
-        shown, disk = member.get("compute", server)["server"], member.get("block-storage", f"/volumes/{volume}")["volume"]
+        shown, disk = (
+            member.get("compute", server)["server"],
+            member.get("block-storage", f"/volumes/{volume}")["volume"],
+        )
         return (
             [shown[name] for name in ("description", "tags", "locked", "locked_reason", "server_groups")],
             [disk[name] for name in ("description", "metadata", "encrypted", "created_at")],
@@ -110,7 +113,10 @@ def test_adopted_servers_and_volumes_keep_what_only_the_database_knew(cloud, tmp
     for _ in range(2):  # The second restore replaces a database that does not have these resources either.
         machine.run("restore", backup, "--yes")
     found = machine.json("store", "accept", "--adopt")["differences"]
-    assert [(one["kind"], one["error"], one["lost"]) for one in found] == [("volume", "", ["snapshots"]), *[("server", "", [])] * 2]
+    assert [(one["kind"], one["error"], one["lost"]) for one in found] == [
+        ("volume", "", ["snapshots"]),
+        *[("server", "", [])] * 2,
+    ]
     assert attributes() == before
     assert error_of(ec2.terminate_instances, InstanceIds=[instance]) == "OperationNotPermitted"
     assert account.run(**wanted)["InstanceId"] == instance

@@ -67,7 +67,9 @@ def run(args: argparse.Namespace) -> int:
     files = dict(spare) if args.delete_unreferenced else {}
     if objects or files:
         _require_leader(args, state_path)
-        what = [f"{len(objects)} lost S3 objects and uploads"] * bool(objects) + [describe_unreferenced(files)] * bool(files)
+        what = [f"{len(objects)} lost S3 objects and uploads"] * bool(objects) + [describe_unreferenced(files)] * bool(
+            files
+        )
         asking.confirm(f"Delete {', and '.join(what)}? This cannot be undone.", args.yes)
         objects = _delete_objects(args, state_path, objects)
         files = {name: size for name, size in unreferenced(state_path).items() if name in files}

@@ -40,7 +40,14 @@ _OTHERS = (
 
 
 def restore(
-    file: Path, state_path: Path, *, keep_store: bool, yes: bool, quiet: bool, backup: str | None = None, revive_access: bool = False
+    file: Path,
+    state_path: Path,
+    *,
+    keep_store: bool,
+    yes: bool,
+    quiet: bool,
+    backup: str | None = None,
+    revive_access: bool = False,
 ) -> dict[str, Any]:
     """Restore the controller from a tar file, or from a backup in a repository.
 

@@ -40,7 +40,15 @@ UNKNOWN = {
         *("server group and placement requests", "deletion of volumes with the server", "backup plans"),
         *("exposed ports", "EC2 tags and client token"),
     ],
-    "volume": ["description", "metadata", "read-only flag", "origin", "snapshots", "backup plans", "EC2 tags and client token"],
+    "volume": [
+        "description",
+        "metadata",
+        "read-only flag",
+        "origin",
+        "snapshots",
+        "backup plans",
+        "EC2 tags and client token",
+    ],
 }
 _EC2_ID = re.compile(r'"((?:i|vol|eni)-[0-9a-f]+)"')
 
@@ -63,7 +71,7 @@ def collect(replaced: Connection) -> dict[str, Details]:
     """Describe the servers and volumes that `replaced` has, and that the database of this transaction lacks."""
     known = {row.uuid for row in InstanceRow.where("deleted_at IS NULL", names=("uuid",))}
     known |= {row.id for row in VolumeRow.where("TRUE", names=("id",))}
-    groups = {row.id for row in ServerGroupRow.where("TRUE", names=("id",))}
+    groups = {row.uuid for row in ServerGroupRow.where("TRUE", names=("uuid",))}
     with replaced.bound():
         records = _records_by_resource()
         servers = [row for row in InstanceRow.where("deleted_at IS NULL AND cell IS NULL") if row.uuid not in known]
@@ -95,8 +103,8 @@ def restore_relations(id: str, details: Details) -> None:
     for record in details.ec2_records:
         RecordRow.put(**record)
     for group_id in details.server_groups:
-        if (group := ServerGroupRow.one("id", group_id)) and id not in group.members:
-            ServerGroupRow.change({"id": group_id}, members=[*group.members, id])
+        if (group := ServerGroupRow.one("uuid", group_id)) and id not in group.members:
+            ServerGroupRow.change({"uuid": group_id}, members=[*group.members, id])
 
 
 def _records_by_resource() -> dict[tuple[str, str], list[dict[str, Any]]]:
@@ -111,7 +119,7 @@ def _records_by_resource() -> dict[tuple[str, str], list[dict[str, Any]]]:
 def _of_server(row: InstanceRow, records: dict[tuple[str, str], list[dict[str, Any]]], groups: set[str]) -> Details:
     ports = PortRow.where("device_id = ?", row.uuid)
     ec2_ids = [kinds.instance_id(row), *(kinds.INTERFACE.id_of(port.id) for port in ports)]
-    member_of = {one.id for one in ServerGroupRow.where("project_id = ?", row.project_id) if row.uuid in one.members}
+    member_of = {one.uuid for one in ServerGroupRow.where("project_id = ?", row.project_id) if row.uuid in one.members}
     lost = {
         "server group": member_of - groups,
         "backup plans": BackupPlanRow.where("server_id = ?", row.uuid),

@@ -13,7 +13,7 @@ from nova0.controller.s3.tables import BucketRow, FileRow, ObjectRow, UploadRow
 
 
 def keep_newer_versions(lost: Iterable[Missing], replaced: Connection, state_dir: Path) -> list[str]:
-    """Give each lost object the content that its key has in the replaced database, and return those BUCKET/KEY names."""
+    """Give each lost object the content that its key has in the replaced database, and return each BUCKET/KEY."""
     kept = []
     for old in filter(None, map(_object, lost)):
         with replaced.bound():

@@ -60,7 +60,9 @@ GRANTS = (
     _Grant(CredentialRow, ("id",), "{type} credential {id:.8} of {user_id}"),
     _Grant(ApplicationCredentialRow, ("id",), "application credential {name} of {user_id}"),
     _Grant(TrustRow, ("id",), "trust {id} of {trustor_user_id}"),
-    _Grant(AssignmentRow, ("actor_id", "target_id", "role_id", "inherited"), "role {role_id} of {actor_id} on {target_id}"),
+    _Grant(
+        AssignmentRow, ("actor_id", "target_id", "role_id", "inherited"), "role {role_id} of {actor_id} on {target_id}"
+    ),
     _Grant(MembershipRow, ("user_id", "group_id"), "membership of {user_id} in group {group_id}"),
     _Grant(ImplicationRow, ("prior_id", "implied_id"), "implication of role {implied_id} by {prior_id}"),
     _Grant(KeypairRow, ("user_id", "name", "fingerprint"), "key pair {name} of {user_id}"),
@@ -92,7 +94,9 @@ def carry_over(replaced: Connection) -> list[str]:
 def shared_again(replaced: Connection) -> list[str]:
     """Describe the network sharing that the restore brings back. It stays, because restored ports can depend on it."""
     pairs = _Comparison(replaced).pairs(RbacPolicyRow, "object_id", "target_tenant", "action")
-    return [f"network {old.object_id} is available to project {old.target_tenant} again" for old, new in pairs if not new]
+    return [
+        f"network {old.object_id} is available to project {old.target_tenant} again" for old, new in pairs if not new
+    ]
 
 
 class _Comparison:
@@ -207,8 +211,8 @@ class _Comparison:
         tables: tuple[Any, ...] = (ObjectRow, UploadRow)
         for table in tables:
             for row in table.where("attributes LIKE ?", '%"public"%'):
-                current = self.later(ObjectRow, 'bucket = ? AND "key" = ?', row.bucket, row.key)
-                pending = self.later(UploadRow, "id = ?", row.id) if table is UploadRow else []
+                current: list[Any] = self.later(ObjectRow, 'bucket = ? AND "key" = ?', row.bucket, row.key)
+                pending: list[Any] = self.later(UploadRow, "id = ?", row.id) if table is UploadRow else []
                 if row.attributes.public and not any(one.attributes.public for one in (*current, *pending)):
                     where = {"id": row.id} if table is UploadRow else {"bucket": row.bucket, "key": row.key}
                     table.change(where, attributes=structs.replace(row.attributes, public=False))

@@ -68,7 +68,11 @@ def adopt(volume_id: str, host: str, copy: VolumeCopy, details: adoption.Details
     if volume.label is None:
         raise Conflict(f"Its owner is unknown. Use `nova0 export --local --volume` on {host} to save its data.")
     if VolumeRow.one("id", volume_id) is None:
-        create(SavedVolume(volume=volume, label=volume.label, host=host, wrapped_key=details.wrapped_key if details else None))
+        create(
+            SavedVolume(
+                volume=volume, label=volume.label, host=host, wrapped_key=details.wrapped_key if details else None
+            )
+        )
         if details:
             VolumeRow.change({"id": volume_id}, **details.columns)
             adoption.restore_relations(volume_id, details)

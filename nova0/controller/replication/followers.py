@@ -50,7 +50,7 @@ class Followers:
         self._greenlets.kill()
 
     def catch_up(self) -> None:
-        """Wait until the files that this controller lacks have been downloaded, or until no follower can supply them."""
+        """Wait until this controller has downloaded the files that it lacks, or no follower can supply them."""
         lacking = self._store.read(lambda: references.files(DATABASE))
         with gevent.Timeout(CATCH_UP_S, False):
             while lacking := offload(self._absent, lacking):
@@ -58,7 +58,9 @@ class Followers:
                     break
                 gevent.sleep(0.1)
         if lacking := offload(self._absent, lacking):
-            LOG.error("this leader lacks %d data files: start the other controllers, and see `nova0 doctor`", len(lacking))
+            LOG.error(
+                "this leader lacks %d data files: start the other controllers, and see `nova0 doctor`", len(lacking)
+            )
 
     def copy(self, name: str) -> None:
         """Send a new file to all other controllers. Raises Unreachable if there are some, and none has stored it."""
@@ -128,7 +130,10 @@ class Followers:
     def _compare(self, host: str) -> str:
         """Give both controllers the same files, and return why that failed, or ""."""
         remote, unsent = self._bus.stub(ControllerAPI, host), self._completeness.unsent(host)
-        comparison, files = data_files.Synchronization(self._store, self._local, host, remote), keys.read(self._local.root)
+        comparison, files = (
+            data_files.Synchronization(self._store, self._local, host, remote),
+            keys.read(self._local.root),
+        )
         try:
             comparison.compare(unsent)
         finally:

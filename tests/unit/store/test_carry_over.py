@@ -112,7 +112,8 @@ def test_an_unusable_database_changes_nothing_and_causes_a_warning(files, fault)
 FROM_THE_HOST = {
     InstanceRow: "id uuid generation project_id user_id reservation_id created_at user_data encrypted_password "
     "vm_state task_state power_state host node availability_zone updated_at",
-    VolumeRow: "id project_id user_id size_gb status type_id multiattach zone host backend generation name_id updated_at",
+    VolumeRow: "id project_id user_id size_gb status type_id multiattach zone host backend "
+    "generation name_id updated_at",
 }
 # These describe work in progress, statistics, or a server that has no guest on a host of this cloud.
 NOT_ADOPTED = {
@@ -129,4 +130,6 @@ def test_every_column_of_a_server_or_volume_has_a_source_when_it_is_adopted():
         VolumeRow: [*adoption.VOLUME_COLUMNS, "key_id"],
     }
     for table, names in saved.items():
-        assert sorted([*names, *FROM_THE_HOST[table].split(), *NOT_ADOPTED[table].split()]) == sorted(table._meta.fields)
+        assert sorted([*names, *FROM_THE_HOST[table].split(), *NOT_ADOPTED[table].split()]) == sorted(
+            table._meta.fields
+        )
