@@ -62,15 +62,15 @@ def test_revoked_access_stays_revoked_unless_the_operator_revives_it(cloud, tmp_
     bucket, image = account.bucket(ACL="public-read"), upload(admin, "shared", b"image data")
     for key in ("withdrawn", "public"):
         account.s3.put_object(Bucket=bucket, Key=key, Body=b"data", ACL="public-read")
-    admin.ask("POST", "image", f"/images/{image}/members", {"member": account.project_id})
+    admin.post("image", f"/images/{image}/members", {"member": account.project_id})
     machine.run("backup", old := str(tmp_path / "old.tar"))
 
     [key] = [one for one in admin.get("identity", "/credentials")["credentials"] if leaked.access_key in one["blob"]]
     admin.ask("DELETE", "identity", f"/credentials/{key['id']}")
     admin.ask("DELETE", "identity", f"{kept.path}/{kind}s/{credential['id']}")
     admin.ask("DELETE", "identity", f"/OS-TRUST/trusts/{trust}")
-    admin.ask("PATCH", "identity", changed.path, {"user": {"password": "second"}})
-    admin.ask("PATCH", "identity", disabled.path, {"user": {"enabled": False}})
+    admin.ask("PATCH", "identity", changed.path, json={"user": {"password": "second"}})
+    admin.ask("PATCH", "identity", disabled.path, json={"user": {"enabled": False}})
     admin.ask("DELETE", "identity", deleted.path)
     admin.ask("DELETE", "identity", dismissed.grant)
     admin.ask("DELETE", "image", f"/images/{image}/members/{account.project_id}")

@@ -9,8 +9,6 @@ from tests.aws.clouds import error_of, running
 from tests.faults.lab import upload
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.postgresql
-
 
 @pytest.fixture(scope="module")
 def cloud(tmp_path_factory):
@@ -72,11 +70,12 @@ def test_lost_data_is_named_until_it_is_deleted(cloud, tmp_path):
     assert [level for level, _ in data_findings(machine)] == ["ok"]
 
 
-def test_adopted_servers_and_volumes_keep_what_only_the_database_knew(cloud, tmp_path):
+def test_adopted_servers_and_volumes_keep_what_only_the_database_knew(cloud, tmp_path, monkeypatch):
+    monkeypatch.setattr("nova0.cli.cloud.cloud.COMPUTE_MICROVERSION", "2.73")
     machine, account = cloud.machine, cloud.account()
     ec2, member = account.ec2, account.openstack
     account.wait(account.run()["InstanceId"], "running")  # This creates the default VPC.
-    group = member.post("compute", "/os-server-groups", {"server_group": {"name": "g", "policy": "soft-affinity"}})
+    group = member.post("compute", "/os-server-groups", {"server_group": {"name": "g", "policy": "affinity"}})
     kind = cloud.admin.post("block-storage", "/types", {"volume_type": {"name": "secret"}})["volume_type"]["id"]
     encryption = {"provider": "luks", "control_location": "front-end"}
     cloud.admin.post("block-storage", f"/types/{kind}/encryption", {"encryption": encryption})
