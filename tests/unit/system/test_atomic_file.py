@@ -22,6 +22,9 @@ ROOT = Path(__file__).parents[3]
 ALLOWED = {
     ("nova0/controller/s3/files.py", "_create"): "an upload, which is linked to its name only after it is synced",
     ("nova0/controller/s3/files.py", "_remove_unused"): "an empty lock file",
+    ("nova0/controller/data_files/pins.py", "unlink"): "a deleted file, which only this run of the controller reads",
+    ("nova0/controller/data_files/pins.py", "seal"): "a directory of hard links, which the next start removes",
+    ("nova0/controller/data_files/pins.py", "release"): "a directory that is being removed",
     ("nova0/cli/backups/disk_files.py", "write"): "a scratch directory for qemu-img, whose output is then moved",
     ("nova0/host/volumes/fake.py", "FakeVolumeDriver.copy_out"): "a file aside, which its caller moves into place",
     ("nova0/host/volumes/relay/process.py", "_opened"): "a journal in shared memory, which no disk stores",
