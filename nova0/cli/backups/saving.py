@@ -15,7 +15,7 @@ from nova0.cli.backups.repository import Blob, Damaged, Manifest, Repository, Se
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress, counted
 from nova0.cli.store import access
-from nova0.controller.data_files import references
+from nova0.controller.data_files import audit, references
 from nova0.controller.db.transfer import archive
 from nova0.controller.image import storage
 from nova0.controller.s3 import files as s3_files
@@ -74,6 +74,7 @@ class Backup:
             with access.connected(scratch / archive.STORE) as copy:
                 image_ids, counts = archive.stored_images(copy), archive.count_disks(copy)
                 file_ids = references.s3_file_ids(copy)
+                lost = audit.missing(copy, state_path) if file_ids else []
         finally:
             shutil.rmtree(scratch)
         notes = archive.left_out(written.elsewhere)
@@ -88,11 +89,12 @@ class Backup:
                 self.manifest.images[id] = self._repository.write_file(storage.path(state_path, id))
             except FileNotFoundError:
                 self.manifest.failed[id] = f"image {id}: its file is missing, or it was deleted during the backup"
+        titles = {name: one.title() for one in lost for name in one.files}
         for id in file_ids:
-            self._save_object_file(state_path, id)
+            self._save_object_file(state_path, id, titles.get(references.s3_name(id), "an S3 object"))
         return notes
 
-    def _save_object_file(self, state_path: Path, id: str) -> None:
+    def _save_object_file(self, state_path: Path, id: str, owner: str) -> None:
         """Save a data file of S3. Such files never change, so one that the previous backup has is not read again."""
         self._progress.stage("S3 objects")
         blob = self._previous.objects.get(id)
@@ -102,7 +104,7 @@ class Backup:
                 blob if blob and is_saved else self._repository.write_file(s3_files.path(state_path, id))
             )
         except FileNotFoundError:
-            self.manifest.failed[str(UUID(id))] = f"the S3 file {s3_files.path(state_path, id)} is missing"
+            self.manifest.failed[str(UUID(id))] = f"{owner}: the S3 file {s3_files.path(state_path, id)} is missing"
 
     def _try(self, item: Item) -> bool:
         """Save an item, and return False if another attempt is worthwhile."""
