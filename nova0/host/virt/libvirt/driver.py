@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
-from nova0.drivers.findings import Finding, Look, refusal
+from nova0.drivers.findings import OK, Finding, Look, refusal
 from nova0.host.disk import copies, file_server, ownership
 from nova0.host.disk.ownership import Owner
 from nova0.host.image import cache
@@ -36,7 +36,7 @@ from nova0.host.virt.libvirt import (
     tap_grip,
     uefi,
 )
-from nova0.host.virt.libvirt.checks import guests, machine, passthrough, security
+from nova0.host.virt.libvirt.checks import guests, machine, passthrough, sample_guest, security
 from nova0.host.virt.libvirt.connection import Connection
 from nova0.host.virt.libvirt.domain import (
     backup,
@@ -51,6 +51,7 @@ from nova0.host.virt.libvirt.domain import (
     lookup,
     numa,
     power,
+    upgrade,
 )
 from nova0.host.virt.libvirt.domain.consoles import DomainConsoles
 from nova0.host.virt.libvirt.domain.volumes import DomainVolumes
@@ -141,9 +142,9 @@ class LibvirtDriver(Driver):
         self._ours: set[str] = set()  # uuids seen as ours; which of libvirt's events are for us
         self._events: Events | None = None
         self._clones: GuestClones | None = None
-        uri = CONF.libvirt.connection_uri if connection_uri is None else connection_uri
+        self._uri = CONF.libvirt.connection_uri if connection_uri is None else connection_uri
         self._apparmor = apparmor.Rules(state_dir, cache.configured_directory(state_dir))
-        self.connection = Connection(host, state_dir, uri, self._subscribe)
+        self.connection = Connection(host, state_dir, self._uri, self._subscribe)
 
     def check(self) -> None:
         self.connection.check()
@@ -159,6 +160,8 @@ class LibvirtDriver(Driver):
 
     def diagnose(self, look: Look) -> list[Finding]:
         found = [*machine.check(look), *security.check(look), *guests.check(look), *passthrough.check(look, self._pci)]
+        kvm_works = any(one.subject == "KVM" and one.level == OK for one in found)
+        found += sample_guest.check(look, self._uri, self._wanted_type, kvm_works=kvm_works)
         try:
             self._check_passthrough()
         except DriverError as error:
@@ -189,7 +192,8 @@ class LibvirtDriver(Driver):
             with self._errors_of("preparing AppArmor"):
                 self._apparmor.install()
         self._call(
-            "checking the guests' VNC consoles", lambda conn: screen.close_all(conn, self._about, self._directory)
+            "updating the guests' definitions",
+            lambda conn: upgrade.update_definitions(conn, self.cluster_id, self._directory),
         )
         self._events.paused = {guest.uuid for guest in self.found() if guest.power_state == PowerState.PAUSED}
         return list(self.notes)

@@ -162,7 +162,7 @@ def _cpu(instance: Instance, hardware: Hardware) -> ET.Element:
     given = hardware.cpu_for(instance)
     if not given.model:
         return ET.Element("cpu", mode="host-passthrough" if hardware.cpu_mode == "host-passthrough" else "host-model")
-    cpu = ET.Element("cpu", mode="custom", match="exact")
+    cpu = ET.Element("cpu", mode="custom", match="exact", check="none")  # domain/cpu_check.py says why.
     _text(cpu, "model", given.model, fallback="forbid")
     for name in given.features:
         ET.SubElement(cpu, "feature", policy="require", name=name)

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 import xml.etree.ElementTree as ET
 
-from nova0.host.virt.libvirt.domain import clone_memory
+from nova0.host.virt.libvirt.domain import clone_memory, cpu_check
 from nova0.mesh.errors import NotAllowed
 
 _PLAIN = re.compile(r"[A-Za-z0-9_.:+-]{0,64}")
@@ -98,6 +98,7 @@ def _take_cpu(source: ET.Element, made: ET.Element) -> None:
     """Its sockets and cells stay the target's own."""
     own, theirs = made.find("cpu"), source.find("cpu")
     cpu = ET.Element("cpu") if theirs is None else _copy(theirs, _CPU)
+    cpu_check.disable(cpu)
     if own is not None:
         cpu.extend([part for part in own if part.tag not in _CPU])
         made.remove(own)
