@@ -92,7 +92,7 @@ unpack_trixie_package() {
 host_packages() {
     printf '%s ' qemu-utils dnsmasq-base nftables conntrack iproute2 mount util-linux openssh-client libvirt0
     case $(dpkg --print-architecture) in
-        arm64) printf '%s ' qemu-system-arm qemu-efi-aarch64 ;;
+        arm64) printf '%s ' qemu-system-arm qemu-efi-aarch64 ipxe-qemu seabios ;; # The last two have the ROMs of NICs and VGA.
         *) printf '%s ' qemu-system-x86 ;;
     esac
     if [ ! -S /run/libvirt/libvirt-sock ] && [ ! -S /run/libvirt/virtqemud-sock ]; then

@@ -9,6 +9,7 @@ _DNF_NAMES = {
     "conntrack": "conntrack-tools",
     "dnsmasq-base": "dnsmasq",
     "iproute2": "iproute iproute-tc",
+    "ipxe-qemu": "ipxe-roms-qemu",
     "libvirt-daemon": "libvirt-daemon-kvm",
     "mount": "util-linux",
     "openssh-client": "openssh-clients",

@@ -29,7 +29,7 @@ PREFIX, STATE = "usr/lib/nova0", Path("/var/lib/nova0")
 RELEASES = {"12": (11, 36), "13": (13, 41)}  # Debian's release -> the minor versions of its Python and its glibc
 ARCHITECTURES = {
     "amd64": ("x86_64", "qemu-system-x86", "ovmf, "),
-    "arm64": ("aarch64", "qemu-system-arm, qemu-efi-aarch64", ""),
+    "arm64": ("aarch64", "qemu-system-arm, qemu-efi-aarch64, ipxe-qemu, seabios", ""),
 }
 LAUNCHER = f"#!/{PREFIX}/bin/python\nimport sys\n\nfrom nova0.cli.main import main\n\nsys.exit(main())\n"
 

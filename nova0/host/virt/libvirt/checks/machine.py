@@ -5,12 +5,17 @@ from __future__ import annotations
 import importlib.util
 import os
 import platform
+import re
+import subprocess
 
 from nova0.drivers.findings import BLOCKS, OK, WARNING, Finding, Look
 from nova0.host.virt.libvirt import kvm_probe, uefi
 from nova0.host.virt.libvirt.connection import SYSTEM_SOCKETS
 from nova0.objects.architecture import AARCH64
 from nova0.system.packages import install_hint
+from nova0.system.programs import run
+
+ROM_TIMEOUT_S = 20.0
 
 
 def check(look: Look) -> list[Finding]:
@@ -49,7 +54,7 @@ def _python(look: Look) -> Finding:
 def _emulator(look: Look) -> list[Finding]:
     name = f"qemu-system-{platform.machine()}"
     if emulator := kvm_probe.find_emulator(look.root, look.search_path):
-        found = [Finding(name, OK, emulator)]
+        found = [Finding(name, OK, emulator), *_option_rom(look, emulator)]
     else:
         found = look.programs({name: kvm_probe.EMULATOR_PACKAGE}, "the libvirt driver")
     descriptors = tuple(look.root / directory.relative_to("/") for directory in uefi.DIRECTORIES)
@@ -57,6 +62,21 @@ def _emulator(look: Look) -> list[Finding]:
         remedy = install_hint("qemu-efi-aarch64", look.root)
         found.append(Finding("UEFI firmware", BLOCKS, "not installed (required to boot arm64 guests)", remedy))
     return found
+
+
+def _option_rom(look: Look, emulator: str) -> list[Finding]:
+    """Report if QEMU cannot create a NIC. Debian's QEMU for arm64 only recommends the package with the ROM."""
+    board = "virt" if platform.machine() == AARCH64 else "pc"
+    command = [emulator, "-machine", board, "-accel", "tcg", "-m", "16", "-S", "-nodefaults", "-no-user-config"]
+    command += ["-display", "none", "-device", "virtio-net-pci", "-monitor", "stdio"]
+    try:
+        errors = run(command, "quit\n", timeout_s=ROM_TIMEOUT_S).stderr
+    except (OSError, subprocess.TimeoutExpired) as error:
+        return [Finding("NIC ROM", WARNING, f"not checked: {error}", f"check that {emulator} runs")]
+    if missing := re.search(r'failed to find romfile "(.*)"', errors):
+        found = f"{missing[1]} is not installed (required to start a guest with a NIC)"
+        return [Finding("NIC ROM", BLOCKS, found, install_hint("ipxe-qemu", look.root))]
+    return []
 
 
 def _own_libvirt(look: Look) -> Finding:
