@@ -147,6 +147,8 @@ class Carries(msgspec.Struct, frozen=True, kw_only=True):
 
     physical_networks: Annotated[dict[Word, Mtu], Meta(max_length=MOST)] = {}  # with the MTU that it has there
     kernel_lacks: Annotated[tuple[Word, ...], Meta(max_length=MOST_NOTES)] = ()  # keys of KERNEL
+    # These physical networks can carry no flat network, because nova0 does not move their NIC into a bridge.
+    unbridgeable: Annotated[dict[Word, Trouble], Meta(max_length=MOST)] = {}
 
 
 class HostState(msgspec.Struct, kw_only=True):

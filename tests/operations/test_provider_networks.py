@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import pytest
 
+from nova0.cli.checks import reports
+from nova0.controller.db.compute_tables import HostRow
+from nova0.controller.hosts import host_records
 from nova0.controller.network import facade as networks
+from nova0.drivers.findings import Look
 from nova0.host.network.physical.segments import mapping
 from nova0.objects.errors import NetworkError
-from nova0.objects.host import Carries
+from nova0.objects.host import Carries, Trouble
 from nova0.objects.network.topology import Segment
 from tests.operations.client import HOST
 from tests.waiting import wait_until
@@ -105,6 +109,31 @@ def test_members_take_no_address_of_the_labs_own_machines(lab):
     [subnet] = lab.request("GET", f"{V2}/networks/{flat}").json()["network"]["subnets"]
     answer = lab.request("PUT", f"{V2}/routers/{router}/add_router_interface", {"subnet_id": subnet})
     assert answer.status_code == 400 and "does not support router interfaces on provider networks" in answer.text
+
+
+@pytest.mark.once
+def test_a_nic_that_cannot_be_bridged_carries_only_vlans_and_the_reason_reaches_the_user(lab):
+    def refuse(host):
+        why = Trouble(what="NetworkManager manages eth0", remedy="run `nmcli connection add`")
+        machine = lab.machines[host]
+        machine.networks.driver._carries = Carries(physical_networks={"lab": 1500}, unbridgeable={"lab": why})
+        machine.resources.report()
+
+    def doctor():
+        states = lab.store.read(lambda: [host_records.state_of(row) for row in HostRow.select()])
+        return [(one.level, one.remedy) for one in reports.unbridgeable(states, Look(lab.controller_dir))]
+
+    refuse("lab1"), refuse("lab2")
+    lan = lab.request("POST", "/nova0/v1/lan", {"lan": {"dhcp": True, "cidr": "192.0.2.0/24"}})
+    for answer in (ask(lab, "flat", "lab"), lan):
+        assert answer.status_code == 400 and "On lab1, NetworkManager manages eth0: run `nmcli" in answer.text
+    carries(lab, "lab2", lab=1500)
+    assert doctor() == [("ok", "run `nmcli connection add`")]
+    flat, vlan = make(lab, "flat", "lab"), make(lab, "vlan", "lab", 12)
+    assert doctor() == [("warning", "run `nmcli connection add`")]
+    assert lab.show(lab.boot(networks=[{"uuid": vlan}], availability_zone="nova:lab1"))[HOST] == "lab1"
+    refused = lab.rested(lab.create(networks=[{"uuid": flat}], availability_zone="nova:lab1").server)
+    assert "its NIC cannot be bridged" in refused["fault"]["message"]
 
 
 def test_a_host_is_not_chosen_for_what_it_cannot_carry(lab):

@@ -4,12 +4,13 @@ read takes out its host, and what a host cannot mend by itself waits for a perso
 from __future__ import annotations
 
 from collections import Counter
+from contextlib import suppress
 
 import msgspec
 
 from nova0.cli.checks import firewall, tunnels
 from nova0.cli.failure import Failure
-from nova0.drivers.findings import WARNING, Finding, Look
+from nova0.drivers.findings import OK, WARNING, Finding, Look
 from nova0.objects.host import FIREWALL_BLOCKS, HostState
 
 MOST = 8  # troubles of one host that are shown
@@ -53,7 +54,23 @@ def check(look: Look) -> list[Finding]:
             found.append(Finding("hosts", WARNING, what, remedy))
     if hosts > 1 and (look.networks or any(state.underlay for state in states)):
         found += tunnels.privacy(states)
-    return found + unlike(states) + unprotected(states)
+    return found + unlike(states) + unprotected(states) + unbridgeable(states, look)
+
+
+def unbridgeable(states: list[HostState], look: Look) -> list[Finding]:
+    """Say why hosts cannot bridge servers to a physical network. It is a warning only if a flat network uses that."""
+    from nova0.cli.store import access
+
+    obstacles = [(state.host, *item) for state in states for item in state.carries.unbridgeable.items()]
+    used: set[str] = set()
+    if obstacles:
+        with suppress(Failure, OSError), access.snapshot(look.state_path) as store:
+            used = {name for (name,) in store.rows("SELECT physical_network FROM network WHERE vlan = 0")}
+    findings = []
+    for host, name, why in obstacles:
+        level, need = (WARNING, "") if name in used else (OK, " (only flat networks and `--dhcp` need that)")
+        findings.append(Finding("LAN bridge", level, f"{host} cannot bridge {name}{need}: {why.what}", why.remedy))
+    return findings
 
 
 def unlike(states: list[HostState]) -> list[Finding]:

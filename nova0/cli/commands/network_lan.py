@@ -4,7 +4,8 @@ Name a range of addresses that no other machine uses and that your router's DHCP
 uses one of them for its outbound traffic. Run the command again to change the range.
 
 With --dhcp, the LAN's DHCP server assigns the addresses instead. That needs hosts with a bridge, or with a wired NIC
-that has a static address. See docs/how-to/lan.md. Changes require the admin role.
+that has a static address and that NetworkManager does not manage. See docs/how-to/lan.md. Changes require the admin
+role.
 
 Example:
     $ nova0 network lan 192.168.1.200-192.168.1.249

@@ -74,11 +74,18 @@ def subnet_of_range(first: IPv4Address, last: IPv4Address, given: IPv4Network | 
 
 def physical_network() -> str:
     """Return the physical network that the most hosts can bridge servers to. Raise BadRequest if there is none."""
-    found = Counter(name for state in _host_states() for name in state.carries.physical_networks)
+    carried = {state.host: state.carries for state in _host_states()}
+    found = Counter(name for one in carried.values() for name in one.physical_networks if name not in one.unbridgeable)
     if not found:
+        reasons = [
+            f" On {host}, {why.what}: {why.remedy}."
+            for host, one in carried.items()
+            for why in one.unbridgeable.values()
+        ]
+        more = " `nova0 doctor` lists the other hosts." if reasons[1:] else ""
         raise BadRequest(
             "dhcp: no host can bridge servers to the LAN, which needs a bridge, or a wired NIC with a static address. "
-            "Specify an address range instead."
+            f"Specify an address range instead, or create a bridge.{''.join(reasons[:1])}{more}"
         )
     return found.most_common(1)[0][0]
 

@@ -306,8 +306,7 @@ class ComputeHost:
             s.tunnel_address,
             guest_nat=CONF.guest_nat,
             underlay=self._underlay,
-            physical_networks=physical
-            or segments.default_mapping(self.host, s.cluster_id, s.address, s.state_dir / "networks"),
+            physical_networks=physical or segments.default_mapping(self.host, s.cluster_id, s.address),
         )
 
     def _metadata_server(self) -> MetadataServer:

@@ -24,15 +24,18 @@ _OF_PORTS = (
 
 
 class Needs(NamedTuple):
-    """`kernel`: keys of `objects.host.KERNEL`. `physical_networks`: (name, MTU)."""
+    """`kernel`: keys of `objects.host.KERNEL`. `physical_networks`: (name, MTU). `flat`: those that need a bridge."""
 
     kernel: frozenset[str] = frozenset()
     physical_networks: frozenset[tuple[str, int]] = frozenset()
+    flat: frozenset[str] = frozenset()
 
     def refusal(self, state: HostState) -> str:
         """Why that host can't carry them, with the remedy; "" where it can."""
         host, has = state.host, state.carries.physical_networks
         for name, mtu in sorted(self.physical_networks):
+            if name in self.flat and name in state.carries.unbridgeable:
+                return f"{host} is not on the physical network {name}: its NIC cannot be bridged, see `nova0 doctor`"
             if name not in has:
                 remedy = f"add {name}:INTERFACE to its physical_networks, or see `nova0 doctor`"
                 return f"{host} is not on the physical network {name}: {remedy}"
@@ -54,7 +57,8 @@ def of_server(row: InstanceRow) -> Needs:
     ports = of_ports([one["port"] for one in asked if "port" in one])
     ids = sorted({one["uuid"] for one in asked if "uuid" in one})
     networks = _needs(_OF_NETWORKS + placeholders(len(ids)), ids)
-    return Needs(ports.kernel | networks.kernel, ports.physical_networks | networks.physical_networks)
+    physical = ports.physical_networks | networks.physical_networks
+    return Needs(ports.kernel | networks.kernel, physical, ports.flat | networks.flat)
 
 
 def of_ports(ids: list[str]) -> Needs:
@@ -63,9 +67,10 @@ def of_ports(ids: list[str]) -> Needs:
 
 
 def _needs(statement: str, values: list[str]) -> Needs:
-    kernel, physical = set(), set()
+    kernel, physical, flat = set(), set(), set()
     for name, vlan, mtu, six, limited in DATABASE.rows(statement, tuple(values)) if values else ():
         used = {"vxlan": name is None, "vlan": vlan, "ipv6": six, "qos": limited}
         kernel |= {one for one, is_used in used.items() if is_used}
         physical |= {(name, mtu)} if name else set()
-    return Needs(frozenset(kernel), frozenset(physical))
+        flat |= {name} if name and not vlan else set()
+    return Needs(frozenset(kernel), frozenset(physical), frozenset(flat))

@@ -58,6 +58,9 @@ def columns(kind: str | None, physical: str | None, number: int | None, mtu: int
         )
     if number and all("vlan" in one.kernel_lacks for one in hosts.values()):
         raise _invalid(f"no host on physical network {physical} supports VLANs: {lacking(min(hosts), 'vlan')}")
+    if not number and all(physical in one.unbridgeable for one in hosts.values()):
+        why = hosts[min(hosts)].unbridgeable[physical]
+        raise _invalid(f"no host can bridge physical network {physical}. On {min(hosts)}, {why.what}: {why.remedy}")
     most = max(one.physical_networks[physical] for one in hosts.values())
     if mtu is not None and mtu > most:
         raise _invalid(f"Requested MTU is too big, maximum is {most} on physical network {physical}")

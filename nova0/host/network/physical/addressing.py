@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from ipaddress import ip_interface, ip_network
 from typing import Any
 
@@ -16,6 +16,8 @@ _OF_ROUTE = {
     **{"prefsrc": "src", "metric": "metric", "expires": "expires", "pref": "pref"},
 }
 _PREFERENCES = {"0": "medium", "1": "high", "3": "low"}
+_ADVERTISED, _BOOT = "9", "3"  # The protocols of a route from a router advertisement, and of one from `ip route add`.
+_ROUTER_LIFETIME_S = 1800  # This is the default of RFC 4861. NetworkManager installs advertised routes without one.
 _NOT_MOVED = ("nexthops", "nhid", "encap", "via", "from", "tos")  # kinds of routes
 
 
@@ -57,19 +59,37 @@ class Addressing:
         four = (one for one in self.addresses if one["family"] == "inet")
         return [one["local"] for one in four if one.get("valid_life_time", _FOREVER) != _FOREVER]
 
+    @property
+    def leased_ipv6(self) -> list[str]:
+        """Return the addresses from DHCPv6, which expire and, unlike those from SLAAC, are not part of a prefix."""
+        expiring = (one for one in self.addresses if one.get("valid_life_time", _FOREVER) != _FOREVER)
+        return [one["local"] for one in expiring if one["prefixlen"] == 128]
+
+    @property
+    def advertised(self) -> Addressing:
+        """Return only the routes that come from IPv6 router advertisements."""
+        return Addressing((), tuple(filter(_is_advertised, self.routes)), ())
+
+    def with_stopgaps(self) -> Addressing:
+        """Replace each advertised route with one that serves until the next advertisement, and then expires.
+
+        A stopgap has a higher metric, because an identical route would keep the advertised one from being installed.
+        """
+        return replace(self, routes=tuple(_stopgap(one) if _is_advertised(one) else one for one in self.routes))
+
     def is_on_link(self, address: str) -> bool:
         return any(ip_interface(address).ip in ip_interface(_prefixed(one)).network for one in self.addresses)
 
     def check_movable(self) -> None:
         """Raises NetworkError for a route that would not be the same afterwards."""
-        for route in self.routes:
+        for route in self.with_stopgaps().routes:
             if kind := next((kind for kind in _NOT_MOVED if kind in route), None):
                 raise NetworkError(f"nova0 cannot move the route to {route['dst']}: its type is not supported ({kind})")
 
     def taken_from(self, device: str) -> list[str]:
         """Secondary addresses first: they would go with their primary one."""
         lines = [f"neigh del proxy {ip} dev {device}" for ip in self.proxied]
-        lines += [f"route del {_route(route, device)}" for route in reversed(self.routes)]
+        lines += [f"route del {_removed(route, device)}" for route in reversed(self.routes)]
         return lines + [f"addr del {_address(one)} dev {device}" for one in reversed(self.addresses)]
 
     def given_to(self, device: str, *, expiring: bool = False) -> list[str]:
@@ -82,13 +102,30 @@ class Addressing:
             words += [f"scope {one['scope']} dev {device}"]
             if (six or expiring) and one.get("valid_life_time", _FOREVER) != _FOREVER:
                 words += [f"valid_lft {one['valid_life_time']} preferred_lft {one['preferred_life_time']}"]
-            words += ["noprefixroute"] * bool(one.get("noprefixroute")) + ["nodad"] * six
+            words += [flag for flag in ("noprefixroute", "mngtmpaddr") if one.get(flag)] + ["nodad"] * six
             lines.append(" ".join(words))
-        for route in self.routes:
+        for route in self.with_stopgaps().routes:
             more = [f" {name} {value}" for one in route.get("metrics", ()) for name, value in one.items()]
             more += [" onlink"] * ("onlink" in route.get("flags", ()))
             lines.append(f"route {'add' if ':' in route['dst'] else 'append'} {_route(route, device)}{''.join(more)}")
         return lines + [f"neigh replace proxy {ip} dev {device}" for ip in self.proxied]
+
+
+def _is_advertised(route: dict[str, Any]) -> bool:
+    return route.get("protocol") == _ADVERTISED and ":" in route["dst"]
+
+
+def _stopgap(route: dict[str, Any]) -> dict[str, Any]:
+    plain = {key: value for key, value in route.items() if key != "nhid"}  # `ip` also shows the nexthop's gateway.
+    expires = max(1, route.get("expires", _ROUTER_LIFETIME_S))
+    return plain | {"protocol": _BOOT, "metric": route.get("metric", 0) + 1, "expires": expires}
+
+
+def _removed(route: dict[str, Any], device: str) -> str:
+    """Return the words that select a route for `ip route del`. One with a nexthop object does not match its device."""
+    if "nhid" in route:
+        return f"{route['dst']} table {route.get('table', 'main')} metric {route.get('metric', 0)} nhid {route['nhid']}"
+    return _route(route, device)
 
 
 def _prefixed(address: dict[str, Any]) -> str:

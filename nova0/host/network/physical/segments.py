@@ -11,15 +11,16 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import cached_property
 from pathlib import Path
 
+import msgspec
 from msgspec.structs import replace
 
 from nova0.host.network import links
-from nova0.host.network.physical import cards, kernel
-from nova0.host.network.physical.addressing import Addressing
+from nova0.host.network.physical import cards, kernel, networkd, obstacles
+from nova0.host.network.physical.obstacles import Obstacle
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import one_line
 from nova0.objects.host import DEFAULT_PHYSICAL_NETWORK, Carries, Trouble, lacking
-from nova0.objects.network.topology import NetworkView, Subnet
+from nova0.objects.network.topology import NetworkView, Subnet, kept_view
 
 LOG = logging.getLogger(__name__)
 _NAME, _INTERFACE = re.compile(r"[A-Za-z0-9_.-]{1,64}"), re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,14}")
@@ -42,31 +43,21 @@ def mapping(host: str, entries: Iterable[str]) -> dict[str, str]:
     return found
 
 
-def default_mapping(host: str, cluster_id: str, address: str, directory: Path) -> dict[str, str]:
-    """Offer the interface that has the host's address as the LAN, unless bridging it could disconnect the host.
+def default_mapping(host: str, cluster_id: str, address: str) -> dict[str, str]:
+    """Offer the Ethernet interface that has the host's address as the LAN. `Segments` decides if it can be bridged.
 
     Nothing is changed until an administrator creates a network on it and a server uses that network.
     """
     try:
         seen = links.look(host, cluster_id)
-        device = next((one for one in seen.others if address in {ip.partition("/")[0] for ip in one.addresses}), None)
-        if device is None or device.name == "lo" or len(device.mac) != 17:
-            return {}
-        if (own := seen.devices.get(device.name)) and own.kind == cards.KIND:  # An earlier process moved the NIC here.
-            return (
-                {}
-                if cards.Cards(host, cluster_id, directory).is_managed(own.id)
-                else {DEFAULT_PHYSICAL_NETWORK: own.id}
-            )
-        if not device.is_bridge:
-            addressing = Addressing.of(host, device.name)
-            addressing.check_movable()
-            if addressing.leased or Path("/sys/class/net", device.name, "wireless").exists():
-                return {}
     except NetworkError as error:
-        LOG.debug("%s: no interface is offered as the LAN: %s", host, error)
+        LOG.warning("%s: no interface is offered as the LAN: %s", host, error)
         return {}
-    return {DEFAULT_PHYSICAL_NETWORK: device.name}
+    device = next((one for one in seen.others if address in {ip.partition("/")[0] for ip in one.addresses}), None)
+    if device is None or device.name == "lo" or len(device.mac) != 17:
+        return {}
+    own = seen.devices.get(device.name)  # An earlier process may have moved the NIC into this bridge.
+    return {DEFAULT_PHYSICAL_NETWORK: own.id if own and own.kind == cards.KIND else device.name}
 
 
 def without_gateways(view: NetworkView) -> NetworkView:
@@ -83,7 +74,10 @@ class Segments:
     def __init__(self, host: str, cluster_id: str, directory: Path, interfaces: Mapping[str, str]) -> None:
         self.host, self.cluster_id, self.interfaces = host, cluster_id, interfaces
         self._cards = cards.Cards(host, cluster_id, directory)
-        self._failed: dict[str, str] = {}  # card -> why
+        self._directory = directory
+        self._failed: dict[str, Obstacle] = {}  # The keys of these three are the names of NICs.
+        self._obstacles: dict[str, Obstacle] = {}
+        self._inspected: dict[str, object] = {}  # This holds the state of each NIC when its obstacle was looked for.
 
     @cached_property
     def kernel_lacks(self) -> frozenset[str]:
@@ -95,8 +89,13 @@ class Segments:
 
     def carries(self, seen: links.Seen, *, tunnels: bool) -> Carries:
         usable = {name: card for name, card in self.interfaces.items() if not self._unusable(card, seen)}
+        refused = {name: self._refusal(name, seen) for name in usable}
+        failed = {name: self._failed.get(card) for name, card in self.interfaces.items() if card in self._failed}
+        if obstacles.is_wireless(usable.get(DEFAULT_PHYSICAL_NETWORK, "lo")):  # It carries no VLANs either.
+            del usable[DEFAULT_PHYSICAL_NETWORK]
         return Carries(
             physical_networks={name: seen.every[card].mtu for name, card in usable.items()},
+            unbridgeable={name: _trouble(one.reason, one.remedy) for name, one in (refused | failed).items() if one},
             kernel_lacks=tuple(sorted(self.kernel_lacks - (set() if tunnels else {"vxlan"}))),
         )
 
@@ -104,13 +103,9 @@ class Segments:
         found = []
         for name, card in self.interfaces.items():
             if unusable := self._unusable(card, seen):
-                found.append(Trouble(what=one_line(f"physical network {name}: {unusable[0]}"), remedy=unusable[1]))
-            elif cards.bridge_name(card) in seen.devices and self._cards.is_managed(card):
-                what = (
-                    f"a DHCP client or network manager controls {card}, and can't renew a lease while the NIC is in a "
-                    "bridge"
-                )
-                found.append(Trouble(what=what, remedy=cards.OWN_BRIDGE))
+                found.append(_trouble(f"physical network {name}: {unusable[0]}", unusable[1]))
+            elif cards.bridge_name(card) in seen.devices and (obstacle := self._obstacles.get(card)):
+                found.append(_trouble(f"physical network {name}: {obstacle.reason}", obstacle.remedy))
         return found
 
     def open(self, seen: links.Seen) -> bool:
@@ -120,6 +115,8 @@ class Segments:
         taken = any(device.kind == cards.KIND for device in seen.devices.values())
         if taken:
             self.give_back(keep=self.interfaces.values())
+            seen = links.look(self.host, self.cluster_id)
+        self._inspect(seen)
         return taken
 
     def give_back(self, keep: Iterable[str] = ()) -> list[str]:
@@ -136,6 +133,7 @@ class Segments:
             card = seen.every.get(bridge.id) if bridge.kind == cards.KIND else None
             if card is not None and (not card.master or (card.master == bridge.name and card.addresses)):
                 self._cards.take_again(card.name)
+        self._inspect(seen)
 
     def prepare(
         self, view: NetworkView, seen: links.Seen, members: frozenset[str], reaches_controller: Callable[[], bool]
@@ -145,10 +143,16 @@ class Segments:
         if (view.segment and view.segment.vlan) or card.is_bridge or self._bridge(card) in seen.devices:
             return
         seen.check_free(self.host, self._bridge(card))
+        self._inspected.pop(card.name, None)
+        self._inspect(seen)
+        assert view.segment is not None
+        if refusal := self._refusal(view.segment.physical_network, seen):
+            raise NetworkError(f"{self.host}: network {view.name}: {refusal.reason}: {refusal.remedy}")
+        remedy = f"fix the cause and restart nova0 on this host, or {obstacles.own_bridge(card)}"
         try:
             self._cards.take(card, members, reaches_controller)
         except NetworkError as error:
-            self._failed[card.name] = f"{card.name}: {error.message.removeprefix(f'{self.host}: ')}"
+            self._failed[card.name] = Obstacle(f"{card.name}: {error.message.removeprefix(f'{self.host}: ')}", remedy)
             self._card(view, seen)  # which now raises, with the remedy
 
     def lacks(self, view: NetworkView, seen: links.Seen) -> list[str]:
@@ -185,6 +189,57 @@ class Segments:
         except OSError as error:
             raise NetworkError(f"{self.host}: announcing {mac} on network {view.name}: {error}") from error
 
+    def _inspect(self, seen: links.Seen) -> None:
+        """Update the obstacles of the NICs that have changed, and complete or clean up the moves of those NICs."""
+        for name in self.interfaces.values():
+            card, is_moved = seen.every.get(name), cards.bridge_name(name) in seen.devices
+            state = card and (card.index, card.master, card.addresses, is_moved, self._cards.is_managed(name))
+            if card is None or card.is_bridge or self._inspected.get(name) == state:
+                continue
+            is_first, self._inspected[name] = name not in self._inspected, state
+            self._obstacles.pop(name, None)
+            if cards.bridge_name(name) not in seen.names and networkd.is_handed_over(name):
+                self._cards.clean_up(name)  # A move was interrupted, or the bridge was deleted.
+            obstacle = self._complete(card) if is_moved and is_first else None
+            if obstacle := obstacle or obstacles.find(self.host, card) or self._lease_in_bridge(card, is_moved):
+                self._obstacles[name] = obstacle
+
+    def _complete(self, card: links.Device) -> Obstacle | None:
+        try:
+            self._cards.complete(card.name)
+        except NetworkError as error:
+            reason = f"the DNS and IPv6 settings of {card.name} could not be moved to its bridge: {error.message}"
+            return Obstacle(reason, obstacles.own_bridge(card), is_risk=True)
+        return None
+
+    def _lease_in_bridge(self, card: links.Device, is_moved: bool) -> Obstacle | None:
+        if not (is_moved and self._cards.is_managed(card.name)):
+            return None
+        reason = (
+            f"a DHCP client or network manager controls {card.name}, and can't renew a lease while it is in a bridge"
+        )
+        return Obstacle(reason, obstacles.own_bridge(card), is_risk=True)
+
+    def _refusal(self, name: str, seen: links.Seen) -> Obstacle | None:
+        """Return why no flat network can be built on a physical network, or None.
+
+        A risk does not stop a host that already has such a network, because its servers could not start after a reboot.
+        """
+        card = self.interfaces[name]
+        obstacle = self._obstacles.get(card)
+        if obstacle is None or cards.bridge_name(card) in seen.devices:
+            return None
+        return None if obstacle.is_risk and name in self._in_use else obstacle
+
+    @cached_property
+    def _in_use(self) -> set[str]:
+        """Return the physical networks of the flat networks that this host has stored."""
+        segments = []
+        for path in self._directory.glob("*/view.json"):
+            with contextlib.suppress(OSError, msgspec.DecodeError):
+                segments.append(kept_view(path.read_bytes()).segment)
+        return {segment.physical_network for segment in segments if segment and not segment.vlan}
+
     def _bridge(self, card: links.Device) -> str:
         return card.name if card.is_bridge else cards.bridge_name(card.name)
 
@@ -217,5 +272,9 @@ class Segments:
         if card.master not in ("", cards.bridge_name(name)):
             return f"{name} is a port of {card.master}", f"use {card.master} in physical_networks"
         if name in self._failed:
-            return self._failed[name], f"{cards.OWN_BRIDGE}; or fix the cause and restart nova0 on this host"
+            return self._failed[name].reason, self._failed[name].remedy
         return None
+
+
+def _trouble(what: str, remedy: str) -> Trouble:
+    return Trouble(what=one_line(what), remedy=one_line(remedy))
