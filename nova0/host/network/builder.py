@@ -14,7 +14,7 @@ import msgspec
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
-from nova0.host.network import forwarding, links
+from nova0.host.network import forwarding, host_dns, links
 from nova0.host.network.bridge import Bridges
 from nova0.host.network.dnsmasq import Dhcp, Place
 from nova0.host.network.firewall import packets
@@ -70,6 +70,7 @@ class Builder(NetworkDriver):
         self._built: dict[str, NetworkView] = {}  # those this process built whole, as it last did
         self._namespaces = Namespaces(host, self.directory)
         self._members: frozenset[str] = frozenset()
+        self._upstream = host_dns.upstream()
         self._seen = links.Seen()  # what was on the host when the kernel last reported a change
         self._firewall = Firewall(host, cluster_id)
         builder = devices.Devices(host, cluster_id, tunnel_address)
@@ -177,8 +178,14 @@ class Builder(NetworkDriver):
         if place is None:
             raise NetworkError(f"{self.host}: network {view.name}: another program keeps deleting its gateway")
         missing = not dhcp.serves(place)
-        dhcp.serve(view, place, self._routed_to(view))
+        dhcp.serve(view, place, self._routed_to(view), self._upstream_of(view))
         return missing
+
+    def _upstream_of(self, view: NetworkView) -> host_dns.Upstream:
+        """Return the name servers for a network's dnsmasq. The relay must not be a way out of a host without NAT."""
+        if self._gateways.has_uplink(view):
+            return self._upstream
+        return host_dns.Upstream(direct=self._upstream.direct if view.gateways else ())
 
     def _routed_to(self, view: NetworkView) -> list[NetworkView]:
         """The other networks of its routers."""

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address
 from pathlib import Path
 
+from nova0.host.network.host_dns import Relay, Upstream
 from nova0.host.network.links import entering
 from nova0.host.network.requirements import PATH
 from nova0.objects.errors import NetworkError
@@ -30,6 +31,7 @@ LEASE_TIME6 = "10m"  # a lease is of a client's identifier: a guest that was reb
 ADVERTISED_S = 60  # between router advertisements that nobody asked for
 _DEFAULT = "0.0.0.0/0"
 STOP_S = 5.0
+_NO_UPSTREAM = Upstream()
 _LABEL = r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
 _NAME = re.compile(rf"(?=.{{1,253}}\Z){_LABEL}(?:\.{_LABEL})*")
 _NO_NAME = re.compile(r"[0-9.]+|[0-9]+[wdhms]|infinite|ignore", re.IGNORECASE)
@@ -55,15 +57,20 @@ class Dhcp:
         self._config, self._hosts = self.directory / "dnsmasq.conf", self.directory / "dhcp-hosts"
         self._leases, self._pid = self.directory / "leases", self.directory / "dnsmasq.pid"
         self._options, self._names = self.directory / "dhcp-options", self.directory / "names"
+        self._relay = Relay(host, self.directory)
 
-    def serve(self, view: NetworkView, place: Place, routed_to: Iterable[NetworkView] = ()) -> None:
+    def serve(
+        self, view: NetworkView, place: Place, routed_to: Iterable[NetworkView] = (), upstream: Upstream = _NO_UPSTREAM
+    ) -> None:
         """Serve exactly the view's ports there, and the names of its own and of `routed_to`. Changed lists are re-read
         (SIGHUP); a changed configuration, another device, or a lease of a guest that is gone, needs a new process.
         Raises NetworkError with dnsmasq's words."""
-        config = _config(view, self, place)
+        config = _config(view, self, place, upstream)
         lists = {self._hosts: _hosts(view), self._options: _options(view), self._names: _names([view, *routed_to])}
         served = {port.mac.lower() for _, port in _served(view)} | {ip for port in view.ports for ip in port.ipv6}
         self._run(place, config, lists, self._stale_leases(served))
+        if upstream.relayed and (pid := self.pid()):
+            self._relay.start(place.path, pid, upstream.relayed)
 
     def keep(self, place: Place) -> None:
         """Run there and serve nothing. Raises NetworkError."""
@@ -110,16 +117,17 @@ class Dhcp:
         return pid if f"--conf-file={self._config}".encode() in words else None
 
     def runs(self) -> bool:
-        """Whether it does. One that somebody halted goes on."""
+        """Return whether dnsmasq runs, and its DNS relay if it has one. A dnsmasq that was stopped is continued."""
         pid = self.pid()
         if pid is not None:
             with contextlib.suppress(OSError):
                 if Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] in "Tt":
                     os.kill(pid, signal.SIGCONT)
-        return pid is not None
+        return pid is not None and not self._relay.has_exited()
 
     def end(self) -> None:
         """Stop the process; files stay."""
+        self._relay.stop()
         pid = self.pid()
         if pid is None:
             return
@@ -230,11 +238,11 @@ def _basics(dhcp: Dhcp, place: Place) -> list[str]:
     return [place.mark, f"user={dhcp.user()}", f"pid-file={dhcp._pid}", "log-facility=/dev/null"]
 
 
-def _config(view: NetworkView, dhcp: Dhcp, place: Place) -> str:
+def _config(view: NetworkView, dhcp: Dhcp, place: Place, upstream: Upstream = _NO_UPSTREAM) -> str:
     lines = [*_basics(dhcp, place), f"interface={view.leg}", "except-interface=lo", "bind-dynamic"]
     lines += ["no-hosts", "no-resolv", f"addn-hosts={dhcp._names}", "local=/nova0.internal/"]
     lines += [f"local=/{view.domain}/"] if view.domain and view.domain.endswith(".internal") else []
-    lines += [f"server={server}" for server in resolvers()] if view.gateways else []
+    lines += upstream.dnsmasq_lines()
     served = [subnet for subnet in view.subnets if subnet.dhcp]
     served6 = [subnet for subnet in view.subnets6 if subnet.mode]
     if served or served6:
@@ -294,16 +302,6 @@ def _range(view: NetworkView, subnet: Subnet, tag: str) -> list[str]:
         # No address of the range is on the leg for dnsmasq to find it by.
         lines.append(f"shared-network={view.leg},{net.network_address}")
     return lines
-
-
-def resolvers() -> list[str]:
-    """This machine's own DNS servers, as far as a network's namespace can reach them (IPv4, not loopback)."""
-    for place in (Path("/run/systemd/resolve/resolv.conf"), Path("/etc/resolv.conf")):
-        words = [line.split() for line in (_text(place) or "").splitlines() if line.startswith("nameserver ")]
-        found = [line[1] for line in words if len(line) > 1 and ":" not in line[1] and not line[1].startswith("127.")]
-        if found:
-            return found
-    return []
 
 
 def _text(path: Path) -> str | None:

@@ -18,7 +18,7 @@ from pathlib import Path
 import msgspec
 from gevent.lock import RLock
 
-from nova0.host.network import forwarding, links, requirements, shaping
+from nova0.host.network import forwarding, host_dns, links, requirements, shaping
 from nova0.host.network.bridge import same_network
 from nova0.host.network.builder import Builder
 from nova0.host.network.dnsmasq import Dhcp
@@ -286,6 +286,7 @@ class LinuxNetworkDriver(Builder):
         return (
             self._firewall_monitor.troubles()
             + physical
+            + self._dns_troubles()
             + [Trouble(what=one_line(f"automatic repair failed: {why}"), remedy=remedy) for why in broken]
             + [
                 Trouble(
@@ -295,6 +296,13 @@ class LinuxNetworkDriver(Builder):
                 for ip, mac in self._routers.taken().items()
             ]
         )
+
+    def _dns_troubles(self) -> list[Trouble]:
+        subnets = (one for view in self._views.values() if self._gateways.has_uplink(view) for one in view.subnets)
+        if any(self._upstream) or all(subnet.dns for subnet in subnets):
+            return []
+        what = f"guests cannot resolve public names, because this host's {host_dns.RESOLV_CONF} lists no name server"
+        return [Trouble(what=what, remedy="add one there, or run `openstack subnet set --dns-nameserver IP SUBNET`")]
 
     def loose(self) -> set[str]:
         taps = self._seen.devices
@@ -376,6 +384,8 @@ class LinuxNetworkDriver(Builder):
             ruled |= doubted
             unsure = ruled | moved | self._broken.keys() | (self._views.keys() - self._built.keys())
             look = self._kernel_events is None or self._kernel_events.devices() or bool(unsure & self._views.keys())
+            before, self._upstream = self._upstream, host_dns.upstream()
+            look = look or before != self._upstream
             if look:
                 self._seen = self._look()
                 if self._bridges.rename_back(self._views.values(), self._seen):

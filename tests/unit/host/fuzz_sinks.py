@@ -215,8 +215,8 @@ class View:
         assert len(options) == sum(len(port.dhcp_options) for port in view.ports)
         assert all(re.fullmatch(rf'tag:{TAP},(?:option6?:)?[a-z0-9-]+,[^"#\\]*', line) for line in options), options
         assert re.fullmatch(r"[A-Za-z0-9:. \n-]*", dnsmasq._names([view]))
-        with mock.patch.object(dnsmasq, "resolvers", return_value=["10.0.0.2"]):
-            lines = dnsmasq._config(view, dnsmasq.Dhcp("lab1", Path("/x")), PLACE).splitlines()
+        upstream = dnsmasq.Upstream(direct=("10.0.0.2",))
+        lines = dnsmasq._config(view, dnsmasq.Dhcp("lab1", Path("/x")), PLACE, upstream).splitlines()
         assert lines.pop(0) == "# namespace 4026532001, device 2"
         assert {line.partition("=")[0] for line in lines} <= KEYS, lines
         assert all(re.fullmatch(r"[A-Za-z0-9=.,:/_\[\]-]+", line) for line in lines), lines

@@ -21,6 +21,7 @@ def of_gateway(view: NetworkView) -> Ruleset:
         f"{leg} ip daddr {METADATA} tcp dport 80 accept",
         f"{leg} ip daddr {own} icmp type echo-request accept",
         f"{leg} ip daddr {own} meta l4proto {{ tcp, udp }} th dport 53 accept",
+        'iifname "lo" accept',  # dnsmasq sends its queries to the DNS relay.
     ]
     six = [
         f"{leg} {_ND}",
