@@ -14,7 +14,7 @@ import msgspec
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
-from nova0.host.network import forwarding, host_dns, links
+from nova0.host.network import dhcp_checksums, forwarding, host_dns, links
 from nova0.host.network.bridge import Bridges
 from nova0.host.network.dnsmasq import Dhcp, Place
 from nova0.host.network.firewall import packets
@@ -143,6 +143,7 @@ class Builder(NetworkDriver):
         seen = self._look()
         self._bridges.build(view, seen)
         self._gateways.build(view, seen, namespace)
+        dhcp_checksums.complete_sent(self.host, view.leg, namespace)
         if view.segment:
             self._join(view, seen)
         if self._namespaces.events[view.id].rules() > 1:
@@ -157,6 +158,7 @@ class Builder(NetworkDriver):
         if lines := self._segments.lacks(view, seen):
             self._load_rules(view)
             links.change(self.host, f"connecting network {view.name} to its physical network", "ip", lines)
+        dhcp_checksums.complete_received(self.host, view.wire)
         self._leases.listen(view, self._look() if lines else seen)
 
     def _place(self, view: NetworkView) -> Place | None:
