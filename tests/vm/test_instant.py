@@ -14,6 +14,7 @@ from tests.vm.guests import disks, instance, key, ssh, wait_for
 from tests.vm.networks import CLUSTER, Network, network_driver, tcp
 
 pytestmark = pytest.mark.root
+VIRTIO_NET, VIRTIO_BALLOON = "0x0001", "0x0005"
 IDENTITY = "hostname; cat /sys/class/net/eth0/address /etc/machine-id; md5sum </etc/dropbear/ed25519 | head -c 32"
 
 
@@ -45,6 +46,8 @@ def test_clones_differ_and_one_that_does_not_confirm_its_reseed_is_destroyed(hos
             assert before - 3 < int(now) < time.time() + 2
             unique.update(secrets)
         assert len(unique) == 4
+        devices = ssh(host, key_path, good[0].ports[0], "cat /sys/bus/virtio/devices/*/device").split()
+        assert VIRTIO_NET in devices and VIRTIO_BALLOON not in devices, "a balloon punches holes into the template"
 
         monkeypatch.setattr(handshake, "SEED_BYTES", 1)  # The guest refuses such a seed.
         disk = disks(host, bad, tiny_image).root(bad)

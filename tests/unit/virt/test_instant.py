@@ -1,5 +1,6 @@
 """Tests the parts of instant servers that need no hypervisor. tests/vm/test_instant.py clones real guests."""
 
+import json
 import os
 import stat
 import subprocess
@@ -91,6 +92,26 @@ def test_a_migration_target_gives_a_clone_anonymous_memory_and_ignores_its_other
     assert clone_memory.has_backend(ET.fromstring(made)) and "memory-backend-ram" in made
     assert "shadow" not in made and "defer" not in made
     assert "commandline" not in incoming_xml.domain(ours.encode(), ours)
+
+
+def test_a_clone_migrates_without_a_balloon_and_one_of_an_earlier_release_keeps_its_balloon():
+    ours = definition(server())
+    clone = ET.fromstring(ours)
+    clone_memory.set_backend(clone, Path("/template"))
+    for model in ("virtio", "none"):
+        clone.find("devices/memballoon").set("model", model)
+        arriving = ET.fromstring(incoming_xml.domain(ET.tostring(clone), ours))
+        assert [balloon.get("model") for balloon in arriving.iter("memballoon")] == [model]
+
+
+@pytest.mark.parametrize(("version", "is_read_only"), [(7_002_022, False), (8_001_005, False), (8_002_000, True)])
+def test_a_clone_opens_its_template_read_only_if_qemu_can(version, is_read_only):
+    text = domain_xml.clone(definition(server()), Path("/memory"), Path("/socket"), version)
+    [backend] = [
+        json.loads(one.get("value")) for one in ET.fromstring(text).iter() if "qom-type" in one.get("value", "")
+    ]
+    expected = (True, "off") if is_read_only else (None, None)
+    assert (backend.get("readonly"), backend.get("rom")) == expected and backend["share"] is False
 
 
 def test_early_settings_are_sent_only_if_they_are_complete_and_fit_on_one_line():

@@ -16,6 +16,7 @@ from nova0.host.virt.libvirt.library import libvirt
 
 QEMU_NAMESPACE = "http://libvirt.org/schemas/domain/qemu/1.0"
 BACKEND_ID = "nova0-memory"
+READ_ONLY_SINCE = 8_002_000  # QEMU 8.2 added the property rom, without which read-only memory is a ROM.
 _COMMAND_LINE, _ARGUMENT = f"{{{QEMU_NAMESPACE}}}commandline", f"{{{QEMU_NAMESPACE}}}arg"
 _SELECTION = f"memory-backend={BACKEND_ID}"
 
@@ -32,16 +33,27 @@ def size_bytes(domain: ET.Element) -> int:
     return int(domain.findtext("memory", "")) * 1024
 
 
-def set_backend(domain: ET.Element, file: Path | None = None, *arguments: str, shared: bool = False) -> None:
+def set_backend(
+    domain: ET.Element, file: Path | None = None, *arguments: str, shared: bool = False, read_only: bool = False
+) -> None:
     """Replace a domain's extra QEMU arguments with the backend and `arguments`. Without `file`, memory is anonymous."""
     backend: dict[str, object] = {"qom-type": "memory-backend-ram", "id": BACKEND_ID, "size": size_bytes(domain)}
     if file is not None:
         backend |= {"qom-type": "memory-backend-file", "mem-path": str(file), "share": shared}
+    if read_only:
+        backend |= {"readonly": True, "rom": "off"}  # The guest can still write to its private copy.
     for earlier in domain.findall(_COMMAND_LINE):
         domain.remove(earlier)
     command_line = ET.SubElement(domain, _COMMAND_LINE)
     for value in ("-object", json.dumps(backend), "-machine", _SELECTION, *arguments):
         ET.SubElement(command_line, _ARGUMENT, value=value)
+
+
+def remove_balloon(domain: ET.Element) -> None:
+    """Remove the balloon. For each page that a clone gave it, QEMU would punch a hole into the template's file."""
+    for balloon in domain.iterfind("devices/memballoon"):
+        balloon.clear()
+        balloon.set("model", "none")
 
 
 def detach_saved_guest(domain: Any) -> None:

@@ -173,8 +173,10 @@ class DomainClones(GuestClones):
 
         state = offload(copy_files)
         self._note(uuid, CLONED_NOTE)
+        version = self._on_domain(uuid)(lambda domain: domain.connect().getVersion())
         with ExitStack() as on_failure:
-            channel = on_failure.enter_context(self._launch(uuid, partial(domain_xml.clone, definition, memory)))
+            xml_for = partial(domain_xml.clone, definition, memory, hypervisor_version=version)
+            channel = on_failure.enter_context(self._launch(uuid, xml_for))
             memory.unlink()  # No other QEMU can reach the file without this name.
             device_state.load(self._on_domain(uuid), self._directory(uuid) / INCOMING_SOCKET, owner, state)
             on_failure.pop_all()

@@ -1,6 +1,7 @@
 """Derives the XML of a template and of a clone from a server's ordinary definition. These are pure functions.
 
-All three have the same devices at the same addresses, except for the identity channel.
+All three have the same devices at the same addresses, except that only templates and clones have the identity
+channel, and that they have no balloon.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ def template_key(instance: Instance, definition: str, hypervisor_version: int) -
     """Return a name that is equal for two servers only if they belong to one project and can share a template."""
     domain = _parse(definition.replace(instance.uuid, "UUID"))
     _remove(domain, "name", "metadata")
+    clone_memory.remove_balloon(domain)  # An earlier release's template has one, so it must have another key.
     for interface in domain.iterfind("devices/interface"):
         _remove(interface, "mac", "target", "mtu")
     images = [(part.id, part.sha512) for part in instance.made_of]
@@ -31,17 +33,18 @@ def template_key(instance: Instance, definition: str, hypervisor_version: int) -
 
 def template(definition: str, memory: Path, socket: Path) -> str:
     """Return the XML of a guest that writes its memory to a file, and whose NICs have no link."""
-    domain = _with_channel(definition, socket)
+    domain = _for_cloning(definition, socket)
     for interface in domain.iterfind("devices/interface"):
         ET.SubElement(interface, "link", state="down")
     clone_memory.set_backend(domain, memory, "-smbios", _ANONYMOUS_SMBIOS, shared=True)
     return _text(domain)
 
 
-def clone(definition: str, memory: Path, socket: Path) -> str:
+def clone(definition: str, memory: Path, socket: Path, hypervisor_version: int) -> str:
     """Return the XML of a guest that maps a template's memory copy-on-write and waits for its device state."""
-    domain = _with_channel(definition, socket)
-    clone_memory.set_backend(domain, memory, "-incoming", "defer")
+    domain = _for_cloning(definition, socket)
+    read_only = hypervisor_version >= clone_memory.READ_ONLY_SINCE
+    clone_memory.set_backend(domain, memory, "-incoming", "defer", read_only=read_only)
     if domain.get("type") == "qemu":
         # libvirt then reads the CPU's features with two monitor commands instead of 400. That method misses the
         # features in model-specific registers, which only KVM guests have.
@@ -61,8 +64,9 @@ def nic_aliases(running: str) -> list[str]:
     return [alias.attrib["name"] for alias in _parse(running).iterfind("devices/interface/alias")]
 
 
-def _with_channel(definition: str, socket: Path) -> ET.Element:
+def _for_cloning(definition: str, socket: Path) -> ET.Element:
     domain = _parse(definition)
+    clone_memory.remove_balloon(domain)
     element = ET.SubElement(domain.findall("devices")[0], "channel", type="unix")
     ET.SubElement(element, "source", mode="connect", path=str(socket))
     ET.SubElement(element, "target", type="virtio", name=CHANNEL)

@@ -37,6 +37,8 @@ def domain(theirs: bytes, ours: str) -> str:
     _take_cpu(source, made)
     if clone_memory.has_backend(source):
         clone_memory.set_backend(made)
+        if source.find("devices/memballoon[@model='none']") is not None:
+            clone_memory.remove_balloon(made)
     devices, wanted = _one(made, "devices"), _devices(source)
     there = _devices(made)
     if differing := sorted(wanted.keys() ^ there.keys()):
