@@ -7,9 +7,12 @@ from xml.etree import ElementTree
 
 from nova0.controller.api.aws.message import XML_DECLARATION, Response, escape
 from nova0.controller.errors import AwsError
+from nova0.system import bounded_xml
+from nova0.system.threads import let_others
 
 NAMESPACE = "http://s3.amazonaws.com/doc/2006-03-01/"
-MAX_ELEMENTS = 50_000
+MAX_NODES = 50_000  # An upload can have 10,000 parts, and each has four elements.
+MAX_DEPTH = 16
 ALL_USERS = "http://acs.amazonaws.com/groups/global/AllUsers"
 _GRANTEE = 'Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="{}"'
 Element = ElementTree.Element
@@ -36,14 +39,9 @@ def _render(tag: str, value: Any) -> str:
 def parse(body: bytes, root: str) -> Element:
     """Parse a request body and remove its namespaces. A DTD is refused, so entities are never expanded."""
     try:
-        text = body.decode("utf-8-sig")
-        if "<!DOCTYPE" in text or "\0" in text or text.count("<") > 2 * MAX_ELEMENTS:
-            raise ValueError(f"it has a DTD or more than {MAX_ELEMENTS} elements")
-        tree = ElementTree.fromstring(text)  # noqa: S314
-    except (ValueError, ElementTree.ParseError) as error:
+        tree = bounded_xml.parse(body, max_nodes=MAX_NODES, max_depth=MAX_DEPTH, pause=let_others)
+    except ValueError as error:
         raise malformed(str(error)) from None
-    for element in tree.iter():
-        element.tag = element.tag.rpartition("}")[2]
     if tree.tag != root:
         raise malformed(f"its root must be {root}")
     return tree

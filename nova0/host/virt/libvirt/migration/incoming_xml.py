@@ -12,9 +12,11 @@ import xml.etree.ElementTree as ET
 
 from nova0.host.virt.libvirt.domain import clone_memory, cpu_check
 from nova0.mesh.errors import NotAllowed
+from nova0.system import bounded_xml
 
 _PLAIN = re.compile(r"[A-Za-z0-9_.:+-]{0,64}")
-MOST_ELEMENTS = 2048
+MAX_NODES = 8192
+MAX_DEPTH = 7
 _CPU = {"model", "vendor", "feature"}
 _CONTROLLER = {"model", "target", "address", "master"}
 _CONTROLLERS = {"pci", "usb", "ide", "sata", "scsi", "virtio-serial"}
@@ -79,15 +81,11 @@ def disk_bytes(theirs: bytes, target: str) -> int:
 
 def _parsed(text: bytes) -> ET.Element:
     try:
-        decoded = text.removesuffix(b"\0").decode()
-        if "<!" in decoded or "\0" in decoded:
-            raise ValueError("declarations, comments and NUL characters are not allowed")
-        tree = ET.fromstring(decoded)  # noqa: S314  it declares no entities
-    except (ValueError, ET.ParseError) as error:
+        if b"<!" in text:
+            raise ValueError("declarations and comments are not allowed")
+        return bounded_xml.parse(text.removesuffix(b"\0"), max_nodes=MAX_NODES, max_depth=MAX_DEPTH)
+    except ValueError as error:
         raise NotAllowed(f"the migration XML can't be read: {error}") from None
-    if sum(1 for _ in tree.iter()) > MOST_ELEMENTS or tree.find("*/*/*/*/*/*/*") is not None:
-        raise NotAllowed("the migration XML is too large or too deeply nested")
-    return tree
 
 
 def _one(parent: ET.Element, path: str) -> ET.Element:
