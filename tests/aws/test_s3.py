@@ -3,10 +3,12 @@
 import base64
 import datetime
 import hashlib
+import http.client
 import io
 import os
 import signal
 import subprocess
+from contextlib import closing
 from pathlib import Path
 from unittest import mock
 from urllib.parse import urlsplit
@@ -14,7 +16,7 @@ from urllib.parse import urlsplit
 import pytest
 import requests
 from boto3.s3.transfer import TransferConfig
-from botocore.auth import S3SigV4Auth
+from botocore.auth import S3SigV4Auth, S3SigV4QueryAuth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
@@ -83,6 +85,53 @@ def test_a_refused_upload_leaves_the_old_object(cloud, account):
     assert error_of(s3.put_bucket_tagging, Bucket=bucket, Tagging=tags) == "MaxMessageLengthExceeded"
     assert read(account, bucket, "k") == b"old"
     assert set(cloud.data_files()) == before
+
+
+def put_exactly(url, headers, body):
+    """Send a PUT request with no other header than these and Host. Return the status and the text."""
+    parts = urlsplit(url)
+    with closing(http.client.HTTPConnection(parts.netloc, timeout=30)) as connection:
+        connection.putrequest("PUT", f"{parts.path}?{parts.query}", skip_accept_encoding=True)
+        for name, value in headers.items():
+            connection.putheader(name, value)
+        connection.endheaders(body)
+        response = connection.getresponse()
+        return response.status, response.read().decode()
+
+
+@pytest.mark.parametrize("operation", ["put_object", "upload_part"])
+def test_an_upload_with_an_undeclared_or_ambiguous_length_changes_nothing(account, operation):
+    s3, where = account.client("s3", signature_version="s3v4"), {"Bucket": account.bucket(), "Key": "k"}
+    if operation == "upload_part":
+        where |= {"UploadId": s3.create_multipart_upload(**where)["UploadId"], "PartNumber": 1}
+    getattr(s3, operation)(**where, Body=b"precious")
+
+    def size():
+        if operation == "put_object":
+            return s3.head_object(**where)["ContentLength"]
+        return s3.list_parts(Bucket=where["Bucket"], Key="k", UploadId=where["UploadId"])["Parts"][0]["Size"]
+
+    def signed(headers):
+        request = AWSRequest("PUT", s3.generate_presigned_url(operation, where).partition("X-Amz-")[0], headers=headers)
+        request.url = request.url.rstrip("?&")
+        S3SigV4QueryAuth(Credentials(account.access_key, account.secret_key), "s3", "us-east-1").add_auth(request)
+        return request.url
+
+    framed, encoding = b"5\r\nhello\r\n0\r\n\r\n", {"Content-Encoding": "aws-chunked"}
+    decoded = {"x-amz-decoded-content-length": "5"}
+    for headers, body, status, code in [
+        ({}, b"", 411, "MissingContentLength"),
+        ({}, b"hello", 411, "MissingContentLength"),
+        ({"Transfer-Encoding": "chunked"}, framed, 411, "MissingContentLength"),
+        ({"Content-Length": "15"} | encoding | decoded, framed, 400, "InvalidRequest"),
+        ({"Content-Length": "15"} | encoding, framed, 400, "InvalidRequest"),
+        ({"Content-Length": "15"} | decoded, framed, 400, "InvalidRequest"),
+    ]:
+        answer = put_exactly(signed(headers), headers, body)
+        assert (answer[0], f"<Code>{code}<" in answer[1], size()) == (status, True, 8), headers
+    plain = {"Content-Length": "5"} | encoding | decoded
+    assert (put_exactly(signed(plain), plain, b"hello")[0], size()) == (200, 5)
+    assert (put_exactly(signed({}), {"Content-Length": "0"}, b"")[0], size()) == (200, 0)
 
 
 def test_an_aws_chunked_upload_is_decoded(account):

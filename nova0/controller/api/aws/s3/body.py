@@ -25,6 +25,7 @@ UNSIGNED = "UNSIGNED-PAYLOAD"
 _UNSIGNED_CHUNKS, _SIGNED_CHUNKS = "STREAMING-UNSIGNED-PAYLOAD-TRAILER", f"STREAMING-{signing.V4}-PAYLOAD"
 _CHUNK_HEADER = re.compile(r"([0-9a-fA-F]{1,12})(?:;chunk-signature=([0-9a-f]{64}))?")
 _CHECKSUM = "x-amz-checksum-"
+_DECODED_LENGTH = "x-amz-decoded-content-length"
 
 
 class Body:
@@ -48,14 +49,16 @@ class Body:
 
     def content(self) -> files.Content:
         """Return the data of an object or a part. Its length must be declared."""
-        name = "x-amz-decoded-content-length" if self._hash.startswith("STREAMING-") else "content-length"
-        length = whole(self._headers.get(name, "" if "transfer-encoding" in self._headers else "0"), most=1 << 62)
+        name = _DECODED_LENGTH if self._hash.startswith("STREAMING-") else "content-length"
+        self._check_framing()
+        length = whole(self._headers.get(name, ""), most=1 << 62)
         if length is None:
             raise AwsError("MissingContentLength", f"The header {name} is required.", 411)
         return files.Content(pieces=self._exactly(length), length=length, verify=self._verify_file)
 
     def document(self, *, has_checksum: bool = True) -> bytes:
         """Read a small body. `has_checksum` is False if the checksum header is about something else."""
+        self._check_framing()
         data = bytearray()
         too_large = AwsError("MaxMessageLengthExceeded", f"An XML body can have at most {MAX_DOCUMENT_BYTES} bytes.")
         if (bodies.declared_length(self._environ) or 0) > MAX_DOCUMENT_BYTES:
@@ -68,6 +71,16 @@ class Body:
         checksum.update(bytes(data))
         self._verify(hashlib.md5(data, usedforsecurity=False).digest(), checksum.value() if has_checksum else None)
         return bytes(data)
+
+    def _check_framing(self) -> None:
+        """Refuse a request whose headers disagree on whether the body has aws-chunked framing."""
+        headers = self._headers
+        if self._hash.startswith("STREAMING-"):
+            return
+        is_framed = _DECODED_LENGTH in headers or "aws-chunked" in headers.get("content-encoding", "").lower()
+        # Framing adds bytes, so a body whose two lengths are equal has none.
+        if is_framed and headers.get(_DECODED_LENGTH, "unknown") != headers.get("content-length"):
+            raise AwsError("InvalidRequest", "An aws-chunked body needs a STREAMING value in x-amz-content-sha256.")
 
     def _verify_file(self, row: FileRow) -> None:
         self._verify(bytes.fromhex(row.etag), row.checksum)
