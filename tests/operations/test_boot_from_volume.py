@@ -7,7 +7,9 @@ from functools import partial
 
 import pytest
 
+from nova0.controller.compute import server_actions
 from nova0.controller.conductor import departure
+from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.image_tables import ImageRow
 from nova0.host.guests import volumes as guest_volumes
 from nova0.objects.errors import VolumeError
@@ -205,3 +207,37 @@ def test_a_guest_with_an_agent_stands_still_for_all_snapshots_of_its_image_and_n
     world.wait_idle()
     assert "could not be quiesced" in world.outcome(asked)[1]
     assert len(world.sql("SELECT id FROM volume_snapshot")) == 2
+
+
+def test_an_image_of_a_local_root_and_a_volume_survives_a_restart_and_leaves_nothing_if_it_fails(world):
+    image = world.new_image(hw_qemu_guest_agent="yes", os_require_quiesce="yes")
+    server = world.boot(imageRef=image, name="web", block_device_mapping_v2=[mapping("blank", volume_size=1)])
+    row = world.store.read(lambda: InstanceRow.known("uuid", server))
+    [(attachment,)] = world.sql("SELECT id FROM volume_attachment WHERE server_id = ?", server)
+
+    def begin(name):
+        body = {"name": name, "mappings": [{"attachment_id": attachment}]}  # Only the EC2 API sends mappings.
+        context = server_actions.system_context(row)
+        operation = world.store.write(lambda: server_actions.begin("createImage", server, context, body))
+        return f"/image/v2/images/{operation.data['image_id']}"
+
+    with world.held("export_disk") as reached:
+        path = begin("both")
+        reached()
+        world.crash(CONTROLLER, returns=True)
+    world.heal()
+    world.wait_idle()
+    [listed] = json.loads(world.request("GET", path).json()["block_device_mapping"])
+    assert world.request("GET", f"{path}/file").text == f"{server} web"
+    assert world.sql("SELECT id, status FROM volume_snapshot") == [(listed["snapshot_id"], "available")]
+
+    def fail(*point):
+        if point[:2] == ("after", "export_disk"):
+            raise VolumeError("it fails")
+
+    world.on_point = fail
+    path = begin("failed")
+    world.wait_idle()
+    assert world.request("GET", path).status_code == 404
+    assert world.sql("SELECT id FROM volume_snapshot") == [(listed["snapshot_id"],)]
+    assert not world.guests(world.show(server)[HOST])[server]["frozen"]

@@ -46,6 +46,14 @@ def normalised(image_id: str, v1: list[Device], v2: list[Device]) -> tuple[str, 
 
 def with_those_of_image(devices: list[Device], text: str) -> list[Device]:
     """With the mappings in that PROPERTY of the image, unless the request names the same device. Raises BadRequest."""
+    named = {device.get("device_name") for device in devices[1:]} - {None}
+    added = [device for _, device in of_image(text) if device.get("device_name") not in named]
+    has_root = any(device["boot_index"] == 0 for device in added)
+    return _ordered([*devices[has_root:], *added])
+
+
+def of_image(text: str) -> list[tuple[Device, Device]]:
+    """Return each mapping of a snapshot or a volume in an image's PROPERTY, as written and normalised."""
     field = f"{PROPERTY} of the image"
     try:
         listed = json.loads(text)
@@ -53,12 +61,8 @@ def with_those_of_image(devices: list[Device], text: str) -> list[Device]:
         listed = None
     if not isinstance(listed, list) or len(listed) > MOST or not all(isinstance(one, dict) for one in listed):
         raise BadRequest(f"{field} must be a JSON list of mappings.")
-    named = {device.get("device_name") for device in devices[1:]} - {None}
     kept = [one for one in listed if one.get("snapshot_id") or one.get("volume_id")]
-    added = [_one(_of_v1(one) | {"boot_index": one.get("boot_index")}, field) for one in kept]
-    added = [device for device in added if device.get("device_name") not in named]
-    has_root = any(device["boot_index"] == 0 for device in added)
-    return _ordered([*devices[has_root:], *added])
+    return [(one, _one(_of_v1(one) | {"boot_index": one.get("boot_index")}, field)) for one in kept]
 
 
 def _ordered(devices: list[Device]) -> list[Device]:

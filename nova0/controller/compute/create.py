@@ -72,6 +72,7 @@ class Wanted:
     access_ip_v4: str | None = None
     access_ip_v6: str | None = None
     devices: list[dict[str, Any]] = field(default_factory=list)  # as `block_devices.normalised`
+    has_image_devices: bool = False  # The caller has already merged the image's mappings into `devices`.
     multiattach: bool = False  # its microversion knows such volumes
     names_image: bool = False  # also where a volume takes its place
     at_least: int = 1
@@ -228,8 +229,12 @@ def _disks(
     if wanted.image_id:
         image = boot_image.ref(wanted.image_id, context)
         if listed := image.properties.get(block_devices.PROPERTY):
-            devices = block_devices.with_those_of_image(devices, listed)
-            volumes.check_named_by(image.id, [one for one in devices if one not in wanted.devices], context)
+            if wanted.has_image_devices:
+                inherited = [device for _, device in block_devices.of_image(listed)]
+            else:
+                devices = block_devices.with_those_of_image(devices, listed)
+                inherited = [one for one in devices if one not in wanted.devices]
+            volumes.check_named_by(image.id, inherited, context)
         if not devices or devices[0]["destination_type"] == "local":
             if not (root := volumes.root_on_volume(flavor, image)):
                 return image, devices

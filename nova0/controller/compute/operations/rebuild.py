@@ -101,7 +101,7 @@ class Rebuild(Replacement[RebuildState]):
         if body.trusted_image_certificates:
             raise BadRequest("trusted_image_certificates: nova0 does not validate image certificates.")
         image, flavor = boot_image.ref(body.image_id, context), row.spec.flavor
-        if image.properties.get(block_devices.PROPERTY):
+        if image.properties.get(block_devices.PROPERTY) and not image.size:
             raise BadRequest("imageRef: the image is backed by volume snapshots. Create a new server from it instead.")
         driver_support.check_same_mode(row, image)
         root = row.spec.root_volume and _root_volume(row, context, image, body.reimage_volume)

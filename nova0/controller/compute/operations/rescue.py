@@ -45,7 +45,7 @@ class Rescue(Replacement[ReplacementState]):
             image = boot_image.ref(body.image_id or own, context)
         except BadRequest as error:
             raise BadRequest(f"rescue_image_ref: {error.message}: specify a rescue image.") from None
-        if image.properties.get(block_devices.PROPERTY):
+        if image.properties.get(block_devices.PROPERTY) and not image.size:
             raise BadRequest(
                 "rescue_image_ref: the image is backed by volume snapshots. Specify an image that contains a disk."
             )

@@ -1,6 +1,7 @@
 """Snapshot: the root disk, as it is at one moment, becomes an image. The server stays as it is.
 
-Of a server whose root is a volume each volume gets a snapshot, and the image is empty and names them."""
+If the root disk is a volume, each volume gets a snapshot, and the image is empty and names them. An image from EC2
+also names snapshots of the data volumes if the root disk is local."""
 
 from __future__ import annotations
 
@@ -36,7 +37,9 @@ _NOT_INHERITED = ("backup_type", "img_signature", "owner_specified.", "os_hash_"
 
 class SnapshotState(StagedState):
     image_id: str = ""
-    snapshots: list[str] = field(default_factory=list)  # The IDs of the volume snapshots, if the root disk is a volume.
+    snapshots: list[str] = field(default_factory=list)  # The IDs of the volume snapshots.
+    has_local_root: bool = False  # The image gets a copy of the root disk in addition to the snapshots.
+    snapshots_taken: bool = False
     quiesces: bool = False
     frozen: bool | None = None  # Whether the guest could be frozen. None: it was not tried yet.
     backup_type: str = ""  # Only for a backup.
@@ -56,10 +59,11 @@ class Snapshot(StagedOperation[SnapshotState], ImageUpload[SnapshotState]):
 
     @classmethod
     def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
-        if not row.spec.root_volume:
+        if not (row.spec.root_volume or body.get("mappings")):
             return cls.queued(row, context, body, {})
-        ids, marks = snapshot_images.take(row, context, body["name"].strip())
-        data = {"snapshots": ids, "format": "raw", "quiesces": snapshot_images.is_quiesced(row)}
+        ids, marks = snapshot_images.take(row, context, body["name"].strip(), body.get("mappings"))
+        data: dict[str, Any] = {"snapshots": ids, "quiesces": bool(ids) and snapshot_images.is_quiesced(row)}
+        data |= {"format": "raw"} if row.spec.root_volume else {"has_local_root": True}
         return cls.queued(row, context, body, marks) | data
 
     @staticmethod
@@ -114,7 +118,7 @@ class Snapshot(StagedOperation[SnapshotState], ImageUpload[SnapshotState]):
         return "InstanceActionSnapshotPayload", "1.9", {"snapshot_image_id": data.get("image_id")}
 
     def export(self) -> Done | RetryAfter:
-        if not self.state.snapshots:
+        if not self.state.snapshots or self.state.snapshots_taken:
             return super().export()
         if self.state.quiesces and self.state.frozen is None:
             return self._freeze()
@@ -125,6 +129,9 @@ class Snapshot(StagedOperation[SnapshotState], ImageUpload[SnapshotState]):
             return RetryAfter(seconds=VOLUMES_LOOK_S, at_work=True)
         if self.state.quiesces:
             self._see_quiesced(self.compute(self.source).thaw(self.uuid))
+        if self.state.has_local_root:
+            self.state.snapshots_taken = True
+            return Done(next="export")
         return Done(commit=self.exported)
 
     def _freeze(self) -> Done:
@@ -147,7 +154,7 @@ class Snapshot(StagedOperation[SnapshotState], ImageUpload[SnapshotState]):
             deferred_calls.enqueue(row.host).thaw(self.uuid)
 
     def _fetch(self, path: Path) -> None:
-        if self.state.snapshots:
+        if self.state.snapshots and not self.state.has_local_root:
             offload(atomic_file.write, path, b"")
         else:
             super()._fetch(path)

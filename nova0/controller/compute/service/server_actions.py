@@ -190,9 +190,20 @@ def unshelve(
 
 
 @service_call(f"{_ACTION} createImage", needs="member", resource="server")
-def snapshot(caller: Caller, server_id: str, name: str, *, metadata: dict[str, str] | None = None) -> OperationRow:
-    """Create an image of the server. Its ID is `Snapshot.state_of(operation).image_id`."""
-    return _begin(caller, "createImage", server_id, {"name": name, "metadata": metadata or {}})
+def snapshot(
+    caller: Caller,
+    server_id: str,
+    name: str,
+    *,
+    metadata: dict[str, str] | None = None,
+    mappings: list[dict[str, Any]] | None = None,
+) -> OperationRow:
+    """Create an image of the server. Its ID is `Snapshot.state_of(operation).image_id`.
+
+    `mappings` selects the image's volumes, as in `snapshot_images.take`. By default, the image has all volumes if the
+    root disk is a volume, and otherwise none.
+    """
+    return _begin(caller, "createImage", server_id, {"name": name, "metadata": metadata or {}, "mappings": mappings})
 
 
 @service_call(f"{_ACTION} createBackup", needs="member", resource="server")

@@ -15,30 +15,52 @@ from nova0.controller.caller import Caller
 from nova0.controller.compute import block_devices
 from nova0.controller.compute.operations.snapshot import Snapshot
 from nova0.controller.compute.service import server_actions
+from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.store import StoreUnavailable
-from nova0.controller.ec2 import kinds, transaction
-from nova0.controller.ec2.account import Account, Item, bad_combination, invalid
-from nova0.controller.ec2.actions import images, regions, tags, volumes
+from nova0.controller.ec2 import image_mappings, instance_types, kinds, transaction
+from nova0.controller.ec2.account import Account, Item, bad_combination, invalid, unsupported
+from nova0.controller.ec2.actions import regions, tags, volumes
+from nova0.controller.ec2.image_mappings import NAME, ROOT_DEVICE, TYPE
 from nova0.controller.ec2.registry import action
 from nova0.controller.errors import ApiError, AwsError
 from nova0.controller.image.service import image_data
 from nova0.controller.image.service import images as service
 from nova0.controller.s3 import objects
+from nova0.controller.volume import attachments
+from nova0.controller.volume.servers import mappings as server_mappings
+from nova0.controller.volume.tables import VolumeRow
 from nova0.disk_image import layout
 
 LOG = logging.getLogger(__name__)
 _CREATE = "image POST /images"
+_MEMBERS = {
+    "BlockDeviceMappings": "DeviceName Ebs NoDevice",
+    "BlockDeviceMappings.Ebs": "SnapshotId VolumeSize VolumeType DeleteOnTermination",
+}
 Source = Callable[[Caller], AbstractContextManager[tuple[Iterator[bytes], int]]]  # It opens the data and has its size.
 
 
-@action("compute POST /servers/{id}/action createImage", fixed={"NoReboot": (True,)})
+@action(
+    "compute POST /servers/{id}/action createImage",
+    members=_MEMBERS,
+    fixed={"NoReboot": (True,)},
+)
 def create_image(
-    account: Account, instance_id: str, name: str, description: str = "", tag_specifications: Sequence[Item] = ()
+    account: Account,
+    instance_id: str,
+    name: str,
+    description: str = "",
+    block_device_mappings: Sequence[Item] = (),
+    tag_specifications: Sequence[Item] = (),
 ) -> Item:
+    """Save the root disk, and take a snapshot of each volume that `block_device_mappings` does not leave out."""
     server = account.get(kinds.INSTANCE, instance_id)
     _check_name(account, name)
-    operation = server_actions.snapshot(account.caller, server.uuid, name, metadata={"description": description})
+    mappings = _of_instance(account, server, block_device_mappings)
+    operation = server_actions.snapshot(
+        account.caller, server.uuid, name, metadata={"description": description}, mappings=mappings
+    )
     state = Snapshot.state_of(operation)
     id = kinds.image_id(account, state.image_id)
     tags.add(account, id, tags.requested(tag_specifications, kinds.IMAGE, kinds.SNAPSHOT))
@@ -47,14 +69,7 @@ def create_image(
     return {"ImageId": id}
 
 
-@action(
-    _CREATE,
-    members={
-        "BlockDeviceMappings": "DeviceName Ebs",
-        "BlockDeviceMappings.Ebs": "SnapshotId VolumeSize DeleteOnTermination",
-    },
-    fixed={"VirtualizationType": ("hvm",), "BlockDeviceMappings.Ebs.VolumeType": volumes.GENERAL_TYPES},
-)
+@action(_CREATE, members=_MEMBERS, fixed={"VirtualizationType": ("hvm",)})
 def register_image(
     account: Account,
     name: str,
@@ -99,6 +114,8 @@ def copy_image(
     row = account.get(kinds.IMAGE, source_image_id)
     if row.status != "active":
         raise AwsError("InvalidAMIID.Unavailable", f"The image {source_image_id} is not available.")
+    if row.owner != account.project_id and image_mappings.of_image(row):
+        raise AwsError("InvalidRequest", f"The image {source_image_id} has snapshots that belong to another account.")
     wanted = {key: value for key, value in row.properties.items() if not key.startswith(("os_glance", "img_signature"))}
     wanted |= {key: getattr(row, key) for key in ("disk_format", "container_format", "min_disk", "min_ram")}
     wanted |= {"name": name, "description": description}
@@ -111,22 +128,80 @@ def _check_name(account: Account, name: str) -> None:
         raise AwsError("InvalidAMIName.Duplicate", f"AMI name {name} is already in use")
 
 
-def _of_snapshots(account: Account, mappings: Sequence[Item], root_device_name: str) -> Item:
-    listed, has_root = [], False
-    for one in mappings:
-        ebs, is_root = one.get("Ebs", {}), one.get("DeviceName") == root_device_name
-        snapshot = account.get(kinds.SNAPSHOT, ebs.get("SnapshotId", ""))
-        name = images.ROOT_DEVICE if is_root else volumes.checked_device(one.get("DeviceName", ""))
-        listed.append(
-            {"snapshot_id": snapshot.id, "volume_size": volumes.checked_size(ebs.get("VolumeSize")) or snapshot.size_gb}
-            | {"device_name": name, "boot_index": 0 if is_root else None}
-            | {"delete_on_termination": ebs.get("DeleteOnTermination", True)}
+def _of_instance(account: Account, server: InstanceRow, mappings: Sequence[Item]) -> list[Item]:
+    """Return the mappings for the image of an instance, merged with those of the request by device name."""
+    attached = sorted(attachments.of_server(server.uuid), key=lambda one: one.device or "")
+    names = {one.id: volumes.device_name(account, server, one) for one in attached if one.boot_index != 0}
+    changes = image_mappings.by_device(mappings, list(names.values()))
+    if not server.spec.root_volume:
+        root = changes.get(ROOT_DEVICE, {}).get("Ebs", {})
+        _check_unchanged(ROOT_DEVICE, root, max(server.spec.flavor.root_gb, instance_types.MIN_ROOT_GB), "standard")
+        if not root.get("DeleteOnTermination", True):
+            raise unsupported("DeleteOnTermination=false in the image of an instance whose root disk is not a volume")
+    listed = []
+    for one in attached:
+        name, id = names.get(one.id, ROOT_DEVICE), kinds.VOLUME.id_of(one.volume_id)
+        if "NoDevice" not in (mapping := changes.get(name, {})):
+            volume, ebs = VolumeRow.known("id", one.volume_id), mapping.get("Ebs", {})
+            _check_unchanged(name, ebs, volume.size_gb, type_name := volumes.type_name(account, id, volume))
+            listed.append(
+                {"attachment_id": one.id, NAME: name, TYPE: ebs.get("VolumeType") or type_name}
+                | {"delete_on_termination": ebs.get("DeleteOnTermination", one.delete_on_termination)}
+            )
+    added = {name: one for name, one in changes.items() if name not in (ROOT_DEVICE, *names.values())}
+    added = {name: one for name, one in added.items() if "NoDevice" not in one}
+    free = [one for one in server_mappings.DEVICES if not attached or one > (attached[-1].device or "")]
+    if len(added) > len(free):
+        raise image_mappings.bad_mapping(f"An image can have at most {block_devices.MOST} volumes.")
+    return listed + [
+        _of_snapshot(account, name, one) | {"device_name": f"/dev/{device}", NAME: name}
+        for device, (name, one) in zip(free, added.items(), strict=False)
+    ]
+
+
+def _check_unchanged(name: str, ebs: Item, size_gb: int, type_name: str) -> None:
+    """Refuse a mapping that changes the content, the size or the real type of a disk of the instance."""
+    types = volumes.GENERAL_TYPES if type_name in volumes.GENERAL_TYPES else (type_name,)
+    is_same_type = (ebs.get("VolumeType") or type_name) in types
+    if ebs.get("SnapshotId") or ebs.get("VolumeSize", size_gb) != size_gb or not is_same_type:
+        raise image_mappings.bad_mapping(
+            f"CreateImage cannot change the snapshot, the size or the type of {name}. Change them in RunInstances."
         )
-        has_root |= is_root
-    if not has_root:
+
+
+def _of_snapshots(account: Account, mappings: Sequence[Item], root_device_name: str) -> Item:
+    roots = [one | {"DeviceName": ROOT_DEVICE} for one in mappings if one.get("DeviceName") == root_device_name]
+    if not roots:
         raise invalid("RootDeviceName must name one of the block device mappings.")
-    marks = {"root_device_name": images.ROOT_DEVICE, "bdm_v2": "True", "disk_format": "raw"}
+    others = [one for one in mappings if one.get("DeviceName") != root_device_name]
+    named = image_mappings.by_device(roots + others, [one.get("DeviceName", "") for one in others])
+    listed = [_of_snapshot(account, name, one) for name, one in named.items() if "NoDevice" not in one]
+    if len(listed) > block_devices.MOST:
+        raise image_mappings.bad_mapping(f"An image can have at most {block_devices.MOST} volumes.")
+    marks = {"root_device_name": ROOT_DEVICE, "bdm_v2": "True", "disk_format": "raw"}
     return marks | {block_devices.PROPERTY: json.dumps(listed)}
+
+
+def _of_snapshot(account: Account, name: str, mapping: Item) -> Item:
+    """Return Nova's form of a mapping that names an existing snapshot."""
+    ebs = mapping.get("Ebs", {})
+    if not ebs.get("SnapshotId"):
+        raise unsupported(f"an empty volume in an image: give {name} a SnapshotId")
+    if (type_name := ebs.get("VolumeType") or "standard") not in volumes.GENERAL_TYPES:
+        raise unsupported(f"the volume type {type_name} in an image: use {', '.join(volumes.GENERAL_TYPES)}")
+    snapshot = account.get(kinds.SNAPSHOT, ebs["SnapshotId"])
+    if snapshot.status not in ("creating", "available"):
+        raise AwsError("IncorrectState", f"The snapshot {ebs['SnapshotId']} is {snapshot.status}.")
+    if (size_gb := volumes.checked_size(ebs.get("VolumeSize")) or snapshot.size_gb) < snapshot.size_gb:
+        raise image_mappings.bad_mapping(f"The volume {name} cannot be smaller than its snapshot.")
+    return {
+        "snapshot_id": snapshot.id,
+        "volume_size": size_gb,
+        "device_name": volumes.checked_device(name),
+        "boot_index": 0 if name == ROOT_DEVICE else None,
+        "delete_on_termination": ebs.get("DeleteOnTermination", True),
+        TYPE: type_name,
+    }
 
 
 def _create(account: Account, wanted: Item, source: Source, tag_specifications: Sequence[Item]) -> Item:

@@ -2,26 +2,26 @@
 
 from __future__ import annotations
 
-import json
 import math
 from collections.abc import Sequence
-from contextlib import suppress
+from dataclasses import replace
 
-from nova0.controller.compute import block_devices
+from nova0.controller.caller import Caller
 from nova0.controller.db.base_table import now
 from nova0.controller.db.image_tables import ImageRow
-from nova0.controller.ec2 import instance_types, kinds
+from nova0.controller.db.store import StoreUnavailable
+from nova0.controller.ec2 import image_mappings, instance_types, kinds, transaction
 from nova0.controller.ec2.account import Account, Item, bad_combination, missing, unsupported
-from nova0.controller.ec2.actions import regions, tags
+from nova0.controller.ec2.actions import regions, tags, volumes
 from nova0.controller.ec2.filters import Query
 from nova0.controller.ec2.kinds import IMAGE
 from nova0.controller.ec2.registry import action
-from nova0.controller.errors import AwsError
+from nova0.controller.errors import ApiError, AwsError
 from nova0.controller.formats.times import timestamp
 from nova0.controller.identity.signers import account_id
 from nova0.controller.image.service import images as service
 
-ROOT_DEVICE = "/dev/vda"
+ROOT_DEVICE = image_mappings.ROOT_DEVICE
 PROVIDER = "amazon"  # Public images have this owner alias, so that the usual searches find them.
 IMPORT_START_S = 60  # An import that has not begun after this time was interrupted.
 _UPDATE = "image PATCH /images/{id}"
@@ -56,10 +56,33 @@ def describe_images(
 
 
 @action("image DELETE /images/{id}")
-def deregister_image(account: Account, image_id: str) -> Item:
-    row = _owned(account, image_id)
-    account.after_commit.append(lambda caller: service.delete(caller, row.id))  # It also removes the file.
-    return {"Return": True}
+def deregister_image(account: Account, image_id: str, delete_associated_snapshots: bool = False) -> Item:
+    row, result = _owned(account, image_id), dict[str, object](Return=True)
+    uuids = dict.fromkeys(one["snapshot_id"] for one in image_mappings.of_image(row))
+
+    def finish(caller: Caller) -> None:
+        service.delete(caller, row.id)  # It also removes the file.
+        if delete_associated_snapshots:
+            # A role that policy_file allows to delete images may not delete snapshots for that reason alone.
+            context = replace(caller.context, roles=caller.who.effective_roles - {"admin"})
+            caller = replace(caller, context=context, policy_applied=False)
+            result["DeleteSnapshotResults"] = [_delete_snapshot(caller, kinds.SNAPSHOT.id_of(one)) for one in uuids]
+
+    account.after_commit.append(finish)
+    return result
+
+
+def _delete_snapshot(caller: Caller, id: str) -> Item:
+    """Delete a snapshot of a deregistered image unless another image needs it, and return the outcome."""
+    code = "success"
+    try:
+        transaction.run(caller, "", lambda account: volumes.delete_snapshot(account, id), write=True)
+    except StoreUnavailable:
+        code = "internal-error"
+    except ApiError as error:
+        failure = "missing-permissions" if error.code == 403 else "client-error"
+        code = "skipped" if error.kind == volumes.SNAPSHOT_IN_USE else failure
+    return {"SnapshotId": id, "ReturnCode": code}
 
 
 @action()
@@ -124,14 +147,6 @@ def root_gb(row: ImageRow) -> int:
     return max(int(row.min_disk), math.ceil((row.virtual_size or row.size or 0) / 2**30), 1)
 
 
-def snapshot_mappings(row: ImageRow) -> list[Item]:
-    """Return the volume snapshots that an image consists of, in the form of Nova's block device mappings."""
-    with suppress(ValueError, TypeError, AttributeError, RecursionError):
-        listed = json.loads(row.properties.get(block_devices.PROPERTY, "[]"))
-        return [one for one in listed if isinstance(one.get("snapshot_id"), str)]
-    return []
-
-
 def architecture(properties: dict[str, str]) -> str:
     name = properties.get("hw_architecture") or properties.get("architecture") or "x86_64"
     return regions.ARCHITECTURES.get(name, name)
@@ -166,21 +181,6 @@ def _describe(account: Account, id: str, row: ImageRow) -> Item:
     failure = record.data.get("failure")
     if row.status == "queued" and record.data.get("importing") and record.created_at < now() - IMPORT_START_S:
         failure = failure or "The import was interrupted."
-    mappings = [
-        {
-            "DeviceName": str(one.get("device_name") or ROOT_DEVICE),
-            "Ebs": {
-                "SnapshotId": kinds.SNAPSHOT.id_of(one["snapshot_id"]),
-                "VolumeSize": _number(one.get("volume_size")),
-            }
-            | {"DeleteOnTermination": bool(one.get("delete_on_termination"))},
-        }
-        for one in snapshot_mappings(row)
-    ]
-    local = {"VolumeSize": max(root_gb(row), instance_types.MIN_ROOT_GB), "DeleteOnTermination": True}
-    mappings = mappings or [{"DeviceName": ROOT_DEVICE, "Ebs": local}]
-    for one in mappings:
-        one["Ebs"] |= {"Encrypted": False, "VolumeType": "standard"}  # type: ignore[operator]
     return {
         "ImageId": id,
         "Name": row.name,
@@ -199,10 +199,31 @@ def _describe(account: Account, id: str, row: ImageRow) -> Item:
         "RamdiskId": part_id(account, row.properties.get("ramdisk_id"), "ari"),
         "RootDeviceType": "ebs",
         "RootDeviceName": ROOT_DEVICE,
-        "BlockDeviceMappings": mappings,
+        "BlockDeviceMappings": _mappings(row),
         "VirtualizationType": "hvm",
         "Tags": tags.shown(account, id),
     }
+
+
+def _mappings(row: ImageRow) -> list[Item]:
+    """Return the image's block device mappings, the root first. A local root disk has no snapshot."""
+    listed = sorted(image_mappings.of_image(row), key=lambda one: not image_mappings.is_root(one))
+    disks: list[tuple[str, Item]] = [
+        (
+            image_mappings.name_of(one),
+            {
+                "SnapshotId": kinds.SNAPSHOT.id_of(one["snapshot_id"]),
+                "VolumeSize": _number(one.get("volume_size")),
+                "VolumeType": image_mappings.type_of(one),
+                "DeleteOnTermination": bool(one.get("delete_on_termination")),
+            },
+        )
+        for one in listed
+    ]
+    if not (listed and image_mappings.is_root(listed[0])):
+        size_gb = max(root_gb(row), instance_types.MIN_ROOT_GB)
+        disks.insert(0, (ROOT_DEVICE, {"VolumeSize": size_gb, "VolumeType": "standard", "DeleteOnTermination": True}))
+    return [{"DeviceName": name, "Ebs": ebs | {"Encrypted": False}} for name, ebs in disks]
 
 
 def _number(value: object) -> int | None:

@@ -11,7 +11,7 @@ from nova0.controller.compute import create, preconditions
 from nova0.controller.compute.service import server_actions, server_volumes
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import PortRow
-from nova0.controller.ec2 import instance_types, kinds, transaction
+from nova0.controller.ec2 import image_mappings, instance_types, kinds, transaction
 from nova0.controller.ec2.account import Account, Item, bad_combination, invalid, missing, unsupported
 from nova0.controller.ec2.actions import instances, interfaces, volumes
 from nova0.controller.ec2.filters import Query
@@ -164,8 +164,10 @@ def _resize(account: Account, row: InstanceRow, name: str) -> None:
 
 def _update_mappings(account: Account, row: InstanceRow, mappings: Sequence[Item]) -> None:
     attached = {volumes.device_name(account, row, one): one for one in attachments.of_server(row.uuid)}
-    for mapping in mappings:
-        found, ebs = attached.get(mapping.get("DeviceName", "")), mapping.get("Ebs", {})
+    for name, mapping in image_mappings.by_device(mappings, list(attached)).items():
+        if "NoDevice" in mapping:
+            raise unsupported("NoDevice for an existing instance: use DetachVolume")
+        found, ebs = attached.get(name), mapping.get("Ebs", {})
         if found is None or ebs.get("VolumeId") not in (None, kinds.VOLUME.id_of(found.volume_id)):
             raise AwsError(
                 "InvalidInstanceAttributeValue", f"No such volume is attached at {mapping.get('DeviceName')}."

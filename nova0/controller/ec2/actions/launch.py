@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from nova0.controller.compute import block_devices, create
 from nova0.controller.compute.block_devices import Device
@@ -13,7 +13,7 @@ from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.lookups import cached_lookup
 from nova0.controller.db.network_tables import PortRow, SubnetRow
 from nova0.controller.ec2 import instance_types, kinds, public_ips, zones
-from nova0.controller.ec2.account import Account, Item, bad_combination, invalid, unsupported
+from nova0.controller.ec2.account import Account, Item, bad_combination, invalid
 from nova0.controller.ec2.actions import (
     dhcp_options,
     images,
@@ -21,10 +21,10 @@ from nova0.controller.ec2.actions import (
     instances,
     interfaces,
     key_pairs,
+    launch_disks,
     security_groups,
     subnets,
     tags,
-    volumes,
 )
 from nova0.controller.ec2.kinds import INSTANCE, INTERFACE, SUBNET, VOLUME
 from nova0.controller.ec2.registry import action
@@ -33,15 +33,13 @@ from nova0.controller.network import addresses, allocation, server_ports
 from nova0.controller.network.routing import router_ports
 from nova0.controller.network.service import ports
 from nova0.controller.network.service.port_specs import PortChanges
-from nova0.controller.volume import attachments
 
 MAX_INTERFACES = 16
-_ROOT_NAMES = (images.ROOT_DEVICE, "/dev/xvda", "/dev/sda1", "/dev/sda")
 _MEMBERS = {
     "Placement": "AvailabilityZone",
     "NetworkInterfaces": "AssociatePublicIpAddress DeleteOnTermination Description DeviceIndex Groups "
     "NetworkInterfaceId PrivateIpAddress PrivateIpAddresses SecondaryPrivateIpAddressCount SubnetId",
-    "BlockDeviceMappings": "DeviceName Ebs",
+    "BlockDeviceMappings": "DeviceName Ebs NoDevice",
     "BlockDeviceMappings.Ebs": "DeleteOnTermination Encrypted SnapshotId VolumeSize VolumeType",
 }
 _FIXED = {f"MetadataOptions.{name}": (value,) for name, value in instances.METADATA_OPTIONS.items()}
@@ -102,13 +100,14 @@ def run_instances(
     }
     name = next((one.get("Value", "") for one in wanted_tags[INSTANCE] if one.get("Key") == tags.NAME), "")
     flavor = instance_types.flavor_for(account, instance_type, images.root_gb(image))
-    disks = _disks(account, image, block_device_mappings)
+    disks = launch_disks.merged(account, image, block_device_mappings)
     root_image, devices = _devices(image, disks) if disks else _default_devices(account, image_id)
     wanted = create.Wanted(
         name=name[:200].strip() or "instance",
         flavor_id=flavor.flavor_id,
         image_id=root_image,
         devices=devices,
+        has_image_devices=True,
         at_least=min_count,
         at_most=max_count,
         zone=zone[1] if zone else None,
@@ -134,7 +133,7 @@ def run_instances(
         row.name, row.hostname = id, row.hostname if name else id
         InstanceRow.change({"id": row.id}, name=row.name, hostname=row.hostname)
         names = (
-            _name_volumes(account, row, disks, wanted_tags[VOLUME])
+            launch_disks.name_volumes(account, row, disks, wanted_tags[VOLUME])
             if len(row.spec.block_devices) > 1 or row.spec.root_volume
             else {}
         )
@@ -162,10 +161,10 @@ def _image(account: Account, id: str) -> ImageRow:
     return row
 
 
-def _devices(image: ImageRow, disks: list[tuple[Device, Item]]) -> tuple[str, list[Device]]:
+def _devices(image: ImageRow, disks: list[launch_disks.Disk]) -> tuple[str, list[Device]]:
     """Return the image ID and the block devices for the Compute service. The ID is "" if the root is a new volume."""
-    root_image, devices = block_devices.normalised(image.id, [], [device for device, _ in disks])
-    return image.id if images.snapshot_mappings(image) else root_image, devices
+    root_image, devices = block_devices.normalised(image.id, [], [one.device for one in disks])
+    return image.id if image.properties.get(block_devices.PROPERTY) else root_image, devices
 
 
 @cached_lookup
@@ -205,53 +204,6 @@ def _zone(account: Account, name: str | None, subnet_id: str) -> tuple[str, str]
     if zone and of_subnet and zone[1] != of_subnet[1]:
         raise invalid(f"Subnet '{subnet_id}' is in the availability zone {of_subnet[0]}, not {name}.")
     return zone or of_subnet
-
-
-def _disks(account: Account, image: ImageRow, mappings: Sequence[Item]) -> list[tuple[dict[str, Any], Item]]:
-    """Return Nova's form of each mapping with the original, the root first. A mapping makes the root disk a volume."""
-    if len(mappings) > block_devices.MOST:
-        raise AwsError("InvalidBlockDeviceMapping", f"An instance can have at most {block_devices.MOST} volumes.")
-    disks = []
-    for one in sorted(mappings, key=lambda one: one.get("DeviceName") not in _ROOT_NAMES):
-        name, ebs = volumes.checked_device(one.get("DeviceName", "")), one.get("Ebs", {})
-        device = {
-            "source_type": "blank",
-            "destination_type": "volume",
-            "boot_index": 0 if name in _ROOT_NAMES else -1,
-            "volume_size": volumes.checked_size(ebs.get("VolumeSize")),
-            "volume_type": volumes.type_for(account, ebs.get("VolumeType", ""), ebs.get("Encrypted", False)),
-            "delete_on_termination": ebs.get("DeleteOnTermination", True),
-        }
-        if ebs.get("SnapshotId"):
-            device |= {"source_type": "snapshot", "uuid": account.get(kinds.SNAPSHOT, ebs["SnapshotId"]).id}
-        elif name in _ROOT_NAMES:
-            size_gb = device["volume_size"] or max(images.root_gb(image), instance_types.MIN_ROOT_GB)
-            device |= {"source_type": "image", "uuid": image.id, "volume_size": size_gb}
-        if name in _ROOT_NAMES and images.snapshot_mappings(image):
-            raise unsupported("changing the root volume of an image that consists of snapshots")
-        disks.append((device, one))
-    if len({one["DeviceName"] for one in mappings}) < len(mappings):
-        raise AwsError("InvalidBlockDeviceMapping", "A device name is used in more than one mapping.")
-    return disks
-
-
-def _name_volumes(
-    account: Account, row: InstanceRow, disks: list[tuple[dict[str, Any], Item]], wanted_tags: list[Item]
-) -> dict[str, str]:
-    """Tag the new volumes, and return the requested device names by attachment."""
-    attached = sorted(attachments.of_server(row.uuid), key=lambda one: one.device or "")
-    has_root = bool(disks) and disks[0][0]["boot_index"] == 0
-    # Mappings without a name get their devices in order, before those of the image.
-    candidates = [one for one in attached if has_root or one.boot_index != 0]
-    names = {}
-    for attachment, (_, mapping) in zip(candidates, disks, strict=False):
-        id = VOLUME.id_of(attachment.volume_id)
-        account.save(id, type=(mapping.get("Ebs", {}).get("VolumeType", ""), account.get(VOLUME, id).type_id))
-        if attachment.boot_index != 0:
-            names[attachment.id] = mapping["DeviceName"]
-    for attachment in attached:
-        tags.add(account, VOLUME.id_of(attachment.volume_id), wanted_tags)
-    return names
 
 
 def _is_in_subnet(port: PortRow, subnet: SubnetRow) -> bool:

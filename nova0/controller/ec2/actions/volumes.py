@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from nova0.controller.compute.service import server_volumes
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.ec2 import kinds, zones
+from nova0.controller.ec2 import image_mappings, kinds, zones
 from nova0.controller.ec2.account import Account, Item, invalid, missing, rows_in, unsupported
 from nova0.controller.ec2.actions import tags
 from nova0.controller.ec2.filters import Query
@@ -24,6 +24,7 @@ from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow, Volum
 
 GENERAL_TYPES = ("gp2", "gp3", "standard")  # These promise no particular speed, so they select the default type.
 MAX_SIZE_GB = 65_536
+SNAPSHOT_IN_USE = "InvalidSnapshot.InUse"
 _FILTERS = (
     "volume-id volume-type size snapshot-id availability-zone create-time encrypted multi-attach-enabled status=State "
     "attachment.instance-id=Attachments.InstanceId attachment.device=Attachments.Device "
@@ -62,6 +63,8 @@ def delete_volume(account: Account, volume_id: str) -> None:
     row = account.get(VOLUME, volume_id)
     if attachments.of_volume(row.id):
         raise AwsError("VolumeInUse", f"Volume {volume_id} is currently attached to an instance.")
+    if users := image_mappings.images_using(account, "volume_id", row.id):
+        raise AwsError("VolumeInUse", f"Volume {volume_id} is currently in use by {', '.join(users)}")
     if row.status != "deleting":
         _require(row, "available", "error")
         service.delete_after_snapshots(account.caller, row.id)
@@ -85,7 +88,7 @@ def describe_volume_status(account: Account, query: Query, volume_ids: Sequence[
 @action("volume POST /volumes/{id}/action os-extend")
 def modify_volume(account: Account, volume_id: str, size: int | None = None, volume_type: str = "") -> Item:
     row = account.get(VOLUME, volume_id)
-    before, old_type = row.size_gb, _type_name(account, volume_id, row)
+    before, old_type = row.size_gb, type_name(account, volume_id, row)
     if volume_type and volume_type != old_type:
         if volume_type not in GENERAL_TYPES or old_type not in GENERAL_TYPES:
             raise unsupported(f"changing the type of a volume from {old_type} to {volume_type}")
@@ -143,6 +146,8 @@ def create_snapshot(
 @action("volume DELETE /snapshots/{id}")
 def delete_snapshot(account: Account, snapshot_id: str) -> None:
     if (row := account.get(SNAPSHOT, snapshot_id)).status != "deleting":
+        if users := image_mappings.images_using(account, "snapshot_id", row.id):
+            raise AwsError(SNAPSHOT_IN_USE, f"The snapshot {snapshot_id} is currently in use by {', '.join(users)}")
         _require(row, "available", "error")
         snapshot_service.delete(account.caller, row.id)
 
@@ -192,6 +197,12 @@ def device_name(account: Account, server: InstanceRow, row: VolumeAttachmentRow)
     return str(account.record(kinds.instance_id(server)).data.get("devices", {}).get(row.id, f"/dev/{row.device}"))
 
 
+def type_name(account: Account, id: str, row: VolumeRow) -> str:
+    """Return the type that was requested for a volume, unless it has been retyped since."""
+    name, type_id = account.record(id).data.get("type", ("", ""))
+    return str(name) if name and type_id == row.type_id else "standard"
+
+
 def attachment_state(row: VolumeAttachmentRow) -> str:
     return "attaching" if row.status == "reserved" else str(row.status)
 
@@ -199,11 +210,6 @@ def attachment_state(row: VolumeAttachmentRow) -> str:
 def _require(row: VolumeRow | VolumeSnapshotRow, *statuses: str) -> None:
     if row.status not in statuses:
         raise AwsError("IncorrectState", f"The resource is {row.status}, but must be {' or '.join(statuses)}.")
-
-
-def _type_name(account: Account, id: str, row: VolumeRow) -> str:
-    name, type_id = account.record(id).data.get("type", ("", ""))
-    return str(name) if name and type_id == row.type_id else "standard"
 
 
 def _attachment(account: Account, server: InstanceRow, row: VolumeAttachmentRow) -> Item:
@@ -232,7 +238,7 @@ def _describe(account: Account, rows: dict[str, VolumeRow]) -> dict[str, Item]:
             "AvailabilityZone": zones.shown(account, id, row.zone),
             "CreateTime": timestamp(row.created_at),
             "SnapshotId": SNAPSHOT.id_of(row.snapshot_id) if row.snapshot_id else "",
-            "VolumeType": _type_name(account, id, row),
+            "VolumeType": type_name(account, id, row),
             "Encrypted": bool(row.key_id),
             "MultiAttachEnabled": row.multiattach,
             "Attachments": attached[row.id],

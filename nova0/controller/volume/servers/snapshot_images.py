@@ -1,9 +1,12 @@
-"""The image of a server whose root is a volume: it has no bytes, and names a snapshot of each volume. Everything here
-runs inside a transaction."""
+"""Takes the volume snapshots that belong to a server's image. Everything here runs inside a transaction.
+
+If the server's root disk is a volume, the image has no data of its own.
+"""
 
 from __future__ import annotations
 
 import json
+from typing import Any
 
 from nova0.controller.compute import block_devices
 from nova0.controller.context import RequestContext
@@ -19,17 +22,26 @@ def is_quiesced(server: InstanceRow) -> bool:
     return server.vm_state == VmState.ACTIVE and server.spec.image_says("hw_qemu_guest_agent")
 
 
-def take(server: InstanceRow, context: RequestContext, name: str) -> tuple[list[str], dict[str, str]]:
-    """The ids of the new snapshots, and the properties that name them, as Nova writes those. Raises ApiError."""
+def take(
+    server: InstanceRow, context: RequestContext, name: str, mappings: list[dict[str, Any]] | None = None
+) -> tuple[list[str], dict[str, str]]:
+    """Take snapshots, and return their IDs and the image properties that name them in Nova's form. Raise ApiError.
+
+    A mapping with an `attachment_id` gets a new snapshot of that volume, and its other keys replace the defaults. Any
+    other mapping is listed as it is. Without `mappings`, every volume of the server gets a snapshot.
+    """
     held = is_quiesced(server)
     if server.spec.image_says("os_require_quiesce") and not (held or server.vm_state == VmState.STOPPED):
         raise Conflict("The image sets os_require_quiesce, but no guest agent is running: stop the server first.")
-    listed = []
-    for one in attachments.of_server(server.uuid):
-        volume = VolumeRow.known("id", one.volume_id)
-        snapshot = snapshots.create(volume, context, name=f"snapshot for {name}"[:255], force=True, held=held)
-        listed.append(
-            {
+    attached = {one.id: one for one in attachments.of_server(server.uuid)}
+    ids, listed = [], []
+    for mapping in [{"attachment_id": id} for id in attached] if mappings is None else mappings:
+        given, defaults = dict(mapping), {}
+        if one := attached.get(given.pop("attachment_id", "")):
+            volume = VolumeRow.known("id", one.volume_id)
+            snapshot = snapshots.create(volume, context, name=f"snapshot for {name}"[:255], force=True, held=held)
+            ids.append(snapshot.id)
+            defaults = {
                 "source_type": "snapshot",
                 "destination_type": "volume",
                 "snapshot_id": snapshot.id,
@@ -40,9 +52,8 @@ def take(server: InstanceRow, context: RequestContext, name: str) -> tuple[list[
                 "delete_on_termination": one.delete_on_termination,
                 "tag": one.tag,
             }
-        )
-    marks = {block_devices.PROPERTY: json.dumps(listed), "bdm_v2": "True", "root_device_name": "/dev/vda"}
-    return [str(one["snapshot_id"]) for one in listed], marks
+        listed.append(defaults | given)
+    return ids, {block_devices.PROPERTY: json.dumps(listed), "bdm_v2": "True", "root_device_name": "/dev/vda"}
 
 
 def begin(ids: list[str], context: RequestContext) -> None:
