@@ -51,6 +51,9 @@ _PACKED = (
     (0, b"PK\x03\x04", "zip"),
     (0, b"7z\xbc\xaf\x27\x1c", "7-zip"),
     (0, b"\x04\x22\x4d\x18", "lz4"),
+    (0, b"\x89LZO\0\r\n\x1a\n", "lzop"),
+    (0, b"Rar!\x1a\x07", "rar"),
+    (0, b"VMA\0", "vma"),  # This is a backup of Proxmox VE.
     (257, b"ustar", "tar"),
 )
 _KNOWN_BY_MARK = {"qcow2", "vmdk", "vdi", "vhdx", "ploop", "iso"}  # a vhd of fixed size has its mark at its end alone
@@ -127,7 +130,7 @@ def detect(head: bytes) -> str:
 
 
 def packed(head: bytes) -> str:
-    """What the bytes are packed with (gzip, xz, zstd, bzip2, zip, 7-zip, lz4, tar); "" where with nothing known."""
+    """Return the name of the compression or archive format, such as gzip or tar, or "" if none is recognized."""
     return next((name for offset, mark, name in _PACKED if head[offset : offset + len(mark)] == mark), "")
 
 

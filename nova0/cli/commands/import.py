@@ -1,7 +1,8 @@
 """Import a disk file or a stopped libvirt domain.
 
 A disk file (qcow2 or raw) becomes a server or a volume, and a domain becomes a server. The disk is copied into an image
-named after the server, and the source is not modified. The guest must get its address by DHCP.
+named after the server, and the source is not modified. The guest must get its address by DHCP. A compressed file or
+an archive, such as an OVA or a Proxmox VE backup, is refused: unpack it first.
 
 A domain keeps its firmware, disk bus, NIC model and TPM device, but not its UEFI variables or TPM contents. Its other
 disks become the volumes NAME-2, NAME-3 and so on. A disk file boots with a BIOS from the virtio bus.
@@ -41,7 +42,8 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.volumes import importing as as_volume
     from nova0.cli.volumes import volumes
 
-    found, cloud, typed = importing.find(args.source, args.connect), Cloud.of(args), servers.typed(args.name)
+    found = importing.find(args.source, args.connect, must_boot=not args.volume)
+    cloud, typed = Cloud.of(args), servers.typed(args.name)
     if args.volume:
         if found.further or args.flavor or args.network:
             raise Failure("--volume requires a single disk and cannot be combined with --flavor or --network", code=2)

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from nova0.cli.failure import Failure
+from nova0.disk_image import layout
 from nova0.host.virt.libvirt.guest_xml import NAMESPACE
 from nova0.host.virt.libvirt.library import libvirt
 
@@ -40,10 +41,13 @@ class Found:
         return " with ".join([f"{self.disk} ({self.size_gb} GiB)", *self.bases])
 
 
-def find(source: str, uri: str) -> Found:
-    """The file of that name, else the domain. Raises Failure for what is in use, or would not boot."""
+def find(source: str, uri: str, *, must_boot: bool = True) -> Found:
+    """Return the file of that name, or else the domain. Raise Failure if it is in use, is no disk, or cannot boot."""
     if Path(source).exists() or "/" in source:
-        return _disk(Path(source))
+        found = _disk(Path(source))
+        if found.disk_format == "raw":
+            _check_is_disk(found.disk, must_boot=must_boot)
+        return found
     domain = ET.fromstring(_definition(source, uri))  # noqa: S314  libvirt's own answer
     if domain.find(f"metadata/{{{NAMESPACE}}}guest") is not None:
         raise Failure(f"{source} is already a nova0 server: use `nova0 snapshot` to create an image of it")
@@ -135,6 +139,25 @@ def _disk(path: Path, disk_format: str = "", **more: Any) -> Found:
             )
     size_gb, bases = -(-chain[0]["virtual-size"] // 1024**3), [one["filename"] for one in chain[1:]]
     return Found(disk=path, disk_format=chain[0]["format"], size_gb=size_gb, bases=bases, **more)
+
+
+def _check_is_disk(path: Path, *, must_boot: bool) -> None:
+    """Refuse a file that qemu-img calls raw only because it does not know the format."""
+    try:
+        with open(path, "rb") as file:
+            head, size = file.read(layout.HEAD_BYTES), file.seek(0, os.SEEK_END)
+    except OSError as error:
+        raise Failure(f"{path}: {error.strerror}: nothing was imported") from None
+    if name := layout.packed(head):
+        raise Failure(
+            f"{path} is a {name} file, not a disk: unpack it, and import the qcow2 or raw disk that it contains"
+        )
+    if (name := layout.detect(head)) not in ("raw", "iso"):
+        raise Failure(f"{path} is a {name} file: convert it with `qemu-img convert -O qcow2`")
+    if must_boot and head.startswith(b"hsqs"):
+        raise Failure(f"{path} is a SquashFS file system, which cannot boot: use --volume to import it as a volume")
+    if size % 512 and b"\0" not in head:
+        raise Failure(f"{path} is text, not a disk: it begins with {head[:24]!r}")
 
 
 def _qemu_img(*words: str) -> str:
