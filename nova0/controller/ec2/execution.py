@@ -69,19 +69,23 @@ def execute(caller: Caller, region: str, action: Action, parameters: Item) -> It
     if action.prepare:
         arguments = offload(action.prepare, arguments)
 
+    is_dry_run = bool(parameters.get("DryRun"))
+    needs_vpc = not action.is_read or ("member" in caller.context.roles and not is_dry_run)
+
     def attempt(account: Account) -> Item:
-        if not _has_default_vpc(account):
-            raise _NoDefaultVpc
+        if needs_vpc and not _has_default_vpc(account):
+            if not is_dry_run:
+                raise _NoDefaultVpc
+            _create_default_vpc(account)  # It is rolled back with the rest.
         result = _once(account, action, parameters, arguments)
-        if parameters.get("DryRun"):
+        if is_dry_run:
             raise AwsError("DryRunOperation", "Request would have succeeded, but DryRun flag is set.", 412)
         return result
 
     try:
         return transaction.run(authorized, region, attempt, write=not action.is_read)
     except _NoDefaultVpc:
-        member = replace(authorized, context=replace(authorized.context, roles=frozenset({"reader", "member"})))
-        transaction.run(member, region, vpcs.create_default, write=True)
+        transaction.run(authorized, region, _create_default_vpc, write=True)
         return transaction.run(authorized, region, attempt, write=not action.is_read)
 
 
@@ -107,6 +111,14 @@ def translate(error: ApiError) -> AwsError:
             else AwsError("Unavailable", error.message, 503)
         )
     return invalid(error.message)
+
+
+def _create_default_vpc(account: Account) -> None:
+    """Create the default VPC with a member's rights, which the caller of a custom role may lack."""
+    caller = account.caller
+    account.caller = replace(caller, context=replace(caller.context, roles=frozenset({"reader", "member"})))
+    vpcs.create_default(account)
+    account.caller = caller
 
 
 @cached_lookup

@@ -21,6 +21,7 @@ from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 from nova0.controller.volume.volumes import RETAINED
 from nova0.objects.metadata import ec2_image_id
 
+DEFAULT_VPC: dict[str, Any] = {"cidr": "172.31.0.0/16", "dns_hostnames": True}
 TERMINATED_VISIBLE_S = 3600
 _USABLE_SUBNETS = """
     ip_version = 4 AND network_id IN (SELECT id FROM network WHERE NOT external AND (project_id = ? OR id IN
@@ -101,7 +102,10 @@ def _subnets(account: Account) -> dict[str, SubnetRow]:
 def _vpcs(account: Account) -> dict[str, RecordRow]:
     """A VPC ceases to exist when its router is deleted through the Network API."""
     routers = {None, *(row.id for row in RouterRow.where("project_id = ?", account.project_id, names=("id",)))}
-    return {id: row for id, row in account.records("vpc").items() if row.data.get("router") in routers}
+    found = {id: row for id, row in account.records("vpc").items() if row.data.get("router") in routers}
+    if (id := default_vpc_id(account)) not in found:  # A reader sees the default VPC before a member's call stores it.
+        found[id] = RecordRow(project_id=account.project_id, id=id, kind="vpc", data=dict(DEFAULT_VPC))
+    return found
 
 
 def _in_vpcs(prefix: str) -> Callable[[Account], dict[str, RecordRow]]:

@@ -1,4 +1,4 @@
-"""Issues and revokes user certificates, and signs revocation lists. A project's CA is created on first use."""
+"""Issues and revokes user certificates, and signs revocation lists. A member's first use creates a project's CA."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ from nova0.system.threads import offload
 LIFETIME = timedelta(days=365)
 CRL_LIFETIME = timedelta(days=7)
 MAX_PER_USER = 100  # Revoked certificates count until they expire, because they stay in the CRL.
+_NO_AUTHORITY = "The project has no certificate authority yet. A member can create it with `nova0 cert root`."
 _PEM = serialization.Encoding.PEM
 
 
@@ -70,7 +71,12 @@ def unexpired(caller: Caller) -> list[CertificateRow]:
 
 @service_call("compute GET /certificates/root", needs="reader", resource="certificate")
 def root(caller: Caller) -> str:
-    return str(_authority(caller).certificate)
+    """Return the certificate of the project's CA. Only a member's request creates a missing CA."""
+    if "member" in caller.context.roles:
+        return str(_authority(caller).certificate)
+    if row := caller.store.read(lambda: AuthorityRow.one("project_id", caller.project_id)):
+        return str(row.certificate)
+    raise NotFound(_NO_AUTHORITY)
 
 
 @service_call("compute DELETE /certificates/{id}", needs="member", resource="certificate")
@@ -95,7 +101,7 @@ def revocation_list(caller: Caller, project_id: str) -> bytes:
         )
     )
     if authority is None:
-        raise NotFound("The project has no certificate authority yet. Run `nova0 cert root` to create it.")
+        raise NotFound(_NO_AUTHORITY)
     issuer, key = _open(caller, authority)
     moment = datetime.now(UTC)
     entries = [

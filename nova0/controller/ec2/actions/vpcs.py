@@ -27,7 +27,7 @@ from nova0.controller.network import addresses, quotas, resources
 from nova0.controller.network.service import routers
 from nova0.controller.network.service import security_groups as group_service
 
-DEFAULT_CIDR, DEFAULT_SUBNET_CIDR = "172.31.0.0/16", "172.31.0.0/20"
+DEFAULT_SUBNET_CIDR = "172.31.0.0/20"
 _FILTERS = (
     "vpc-id state owner-id dhcp-options-id is-default isDefault=IsDefault cidr=CidrBlock cidr-block "
     "cidrBlock=CidrBlock cidr-block-association.cidr-block=CidrBlockAssociationSet.CidrBlock"
@@ -53,7 +53,7 @@ def create_default(account: Account) -> None:
     id = kinds.default_vpc_id(account)
     if account.record(id).data:
         return
-    account.save(id, cidr=DEFAULT_CIDR, dns_hostnames=True)
+    account.save(id, **kinds.DEFAULT_VPC)
     _create_parts(account, id, {"0.0.0.0/0": account.save(random_id("igw"), vpc=id).id})
     needs_subnet = False
     with suppress(Conflict):

@@ -40,7 +40,9 @@ def visible(caller: Caller) -> Any:
 
 @service_call("network GET /security-groups", needs="reader", resource="security_group")
 def ensure_defaults(caller: Caller, *project_ids: str) -> None:
-    """Create the missing default groups of the caller's project, and of the given projects that it can see."""
+    """Create the missing default groups of a member's project, and of the given projects that the member can see."""
+    if "member" not in caller.context.roles:
+        return
     asked = {caller.context.project_id, *project_ids}
     wanted = [project_id for project_id in asked if project_id and caller.context.can_see(project_id)]
     table = SecurityGroupRow
