@@ -120,6 +120,29 @@ class Service:
                 status = environ.get("nova0.status", "not answered")
                 traces.end(environ["nova0.request_id"], "" if status < "400" else status, time.monotonic())
 
+    def route_for(self, environ: dict[str, Any], path: str, body: Any) -> Route | None:
+        """Return the route that would serve a request for `path` below the mount, or None if there is none.
+
+        Raise ApiError if the microversion or the action is invalid. `environ` is not changed.
+        """
+        environ = environ | {"PATH_INFO": path}
+        self._read_path(environ)
+        self._negotiate(environ, [])
+        try:
+            found, _ = self._bottle.router.match(environ)
+        except bottle.HTTPError:
+            return None
+        version = environ.get("nova0.version", MINIMUM)
+        offered = [one for one in self.variants[found.method, found.rule] if one.offered_at(version)]
+        return _choose(offered, body)[0] if offered else None
+
+    def authorized(self, route: Route, context: RequestContext) -> RequestContext:
+        """Return the context with the roles that policy_file grants. Raise ApiError if it lacks the route's role."""
+        if policy := self.services.policy:
+            context = policy.widened(context, call_name(self.name, route.method, route.path, route.action), route.needs)
+        authorize(route.needs, context, route.policy)
+        return context
+
     def _negotiate(self, environ: dict[str, Any], headers: list[tuple[str, str]]) -> None:
         """Note the microversion that is asked for, and add the headers that tell of it. Raises ApiError."""
         if self.versioned:
@@ -208,10 +231,7 @@ class Service:
         chosen, value = _choose(offered, body)
         if identity is not None and not _only_reads(chosen) and not chosen.path.startswith("/uplink/"):
             self._begin_trace(environ, chosen, context)
-        if policy := self.services.policy:
-            call = call_name(self.name, chosen.method, chosen.path, chosen.action)
-            context = policy.widened(context, call, chosen.needs)
-        authorize(chosen.needs, context, chosen.policy)
+        context = self.authorized(chosen, context)
         value = self._checked_body(chosen, version, value)
         request = Request(
             context=context,

@@ -15,12 +15,14 @@ from nova0.controller.api.cells import responses
 from nova0.controller.api.error_bodies import SHAPES
 from nova0.controller.api.http import bodies, connections, request_ids
 from nova0.controller.api.request import Answer
+from nova0.controller.api.service import Service
 from nova0.controller.api.versions import network as network_versions
 from nova0.controller.api.versions import volume as volume_versions
-from nova0.controller.caller import Caller, authorize
+from nova0.controller.caller import Caller
 from nova0.controller.cells import paths, topology
 from nova0.controller.cells.parent import actions, copies
 from nova0.controller.cells.parent.client import Actor, CellUnreachable, Link
+from nova0.controller.context import RequestContext
 from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.errors import ApiError, BadRequest, NotFound
 from nova0.controller.services import Services
@@ -67,16 +69,17 @@ def _answer(services: Services, found: re.Match[str], environ: dict[str, Any]) -
     authentication.check_access_rules(identity, api, method, environ["nova0.path"], services.public_url)
     global_id = request_ids.global_id(environ.get("HTTP_X_OPENSTACK_REQUEST_ID"))
     context = authentication.context_of(identity, environ["nova0.request_id"], global_id)
-    authorize("reader" if method in ("GET", "HEAD") else "member", context, f"{api} {method} in a cell")
-    caller, site = Caller(context=context, services=services), services.store.read(lambda: topology.find_site(path))
-    if site is None:
-        raise NotFound.of("Cell", path)
-    if not site.is_up:
-        raise CellUnreachable(path)
     if ".." in rest.split("/"):
         raise BadRequest("The path must not contain '..'.")
     environ["CONTENT_TYPE"] = environ.get("CONTENT_TYPE") or "application/json"
     document = bodies.read_json(environ) if method in ("POST", "PUT") else None
+    context = _authorized(environ, f"/{api}{rest}", document, context)
+    caller = Caller(context=context, services=services, policy_applied=True)
+    site = services.store.read(lambda: topology.find_site(path))
+    if site is None:
+        raise NotFound.of("Cell", path)
+    if not site.is_up:
+        raise CellUnreachable(path)
     link = Link.to(paths.first(path), services.store, services.state_dir)
     actor = Actor(caller.project_id, context.user_id, context.request_id)
     copies.ensure_project(link, services.store, actor.project_id)
@@ -85,6 +88,16 @@ def _answer(services: Services, found: re.Match[str], environ: dict[str, Any]) -
     headers = {name: environ[key] for key, name in _FORWARDED_HEADERS.items() if key in environ}
     body = None if document is None else msgspec.json.encode(document)
     return responses.answer_of(link, link.request(method, target, body, actor=actor, headers=headers), root)
+
+
+def _authorized(environ: dict[str, Any], path: str, document: Any, context: RequestContext) -> RequestContext:
+    """Authorize a request as this cloud's own API would, because the cell treats every forwarded user as a member."""
+    api: Service = next(one for one in environ["nova0.apis"] if f"{path}/".startswith(f"{one.mount}/"))
+    if route := api.route_for(environ, path.removeprefix(api.mount), document):
+        return api.authorized(route, context)
+    if "member" not in context.roles:  # A newer cell may have this route, but its role is unknown here.
+        raise NotFound("The resource could not be found.")
+    return context
 
 
 def _copy_references(caller: Caller, link: Link, actor: Actor, document: Any) -> None:
