@@ -122,6 +122,14 @@ def test_an_instance_does_not_take_a_spare_of_the_warm_pool(account):
     account.run(ImageId=ami, InstanceType="m1.tiny")
     assert openstack.post("compute", "/servers", {"server": server})["server"]["id"] == spare["id"]
 
+    stopped = [{"Name": "instance-state-name", "Values": ["stopped"]}]
+    [found] = wait_until(lambda: account.ec2.describe_instances(Filters=stopped)["Reservations"], "a new spare")
+    [replacement] = openstack.get("compute", "/servers", status="SHUTOFF")["servers"]
+    account.ec2.modify_instance_attribute(
+        InstanceId=found["Instances"][0]["InstanceId"], DisableApiStop={"Value": True}
+    )
+    assert openstack.post("compute", "/servers", {"server": server})["server"]["id"] != replacement["id"]
+
 
 def test_filters_pages_and_tags(account):
     for name in ("web-1", "web-2", "db", *"wxyz"):

@@ -7,7 +7,9 @@ import gevent
 import pytest
 
 from nova0.controller.compute import warm_pool
+from nova0.controller.db.base_table import declared
 from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.network.exposure import ExposedPortRow
 from nova0.objects.instant import SERVER_PROPERTY, SPARE
 from tests.operations.client import HOST
 from tests.operations.test_workflows import ended, start
@@ -126,3 +128,74 @@ def test_a_drain_deletes_the_spares_of_its_host(world):
     spare = add_spare(world, host="lab1")
     assert ended(world, start(world, "drain", {"host": "lab1"}))["status"] == "done"
     assert world.rested(spare)["status"] == "gone"
+
+
+def created(world, path, **body):
+    answer = world.request("POST", path, body)
+    assert answer.ok, answer.text
+    [resource] = answer.json().values()
+    return resource["id"]
+
+
+def is_offered(world, spare):
+    row = world.store.read(lambda: InstanceRow.known("uuid", spare))
+    return world.store.read(lambda: warm_pool.find(row.project_id, row.spec, INSTANT)) is not None
+
+
+def test_a_spare_is_skipped_while_its_port_differs_from_a_new_one(world):
+    spare = add_spare(world)
+    [port] = world.request("GET", f"/network/v2.0/ports?device_id={spare}").json()["ports"]
+    policy = created(world, "/network/v2.0/qos/policies", policy={"name": "slow"})
+    [fixed] = port["fixed_ips"]
+    for name, value in [
+        ("admin_state_up", False),
+        ("allowed_address_pairs", [{"ip_address": "10.9.3.9"}]),
+        ("fixed_ips", [fixed, {"subnet_id": fixed["subnet_id"]}]),
+        ("qos_policy_id", policy),
+        ("name", "mine"),
+    ]:
+        assert world.request("PUT", f"/network/v2.0/ports/{port['id']}", {"port": {name: value}}).ok, name
+        assert not is_offered(world, spare), name
+        assert world.request("PUT", f"/network/v2.0/ports/{port['id']}", {"port": {name: port[name]}}).ok
+        assert is_offered(world, spare), name
+    option = {"extra_dhcp_opts": [{"opt_name": "domain-name", "opt_value": "example.org"}]}
+    assert world.request("PUT", f"/network/v2.0/ports/{port['id']}", {"port": option}).ok
+    assert world.boot(metadata=INSTANT) != spare
+
+
+def test_a_spare_is_skipped_while_another_resource_refers_to_it(world):
+    root = "/network/v2.0"
+    public = created(world, f"{root}/networks", network={"name": "public", "router:external": True})
+    created(world, f"{root}/subnets", subnet={"network_id": public, "ip_version": 4, "cidr": "203.0.113.0/24"})
+    router = created(world, f"{root}/routers", router={"external_gateway_info": {"network_id": public}})
+    spare = add_spare(world)
+    [port] = world.request("GET", f"{root}/ports?device_id={spare}").json()["ports"]
+    interface = {"subnet_id": port["fixed_ips"][0]["subnet_id"]}
+    assert world.request("PUT", f"{root}/routers/{router}/add_router_interface", interface).ok
+    address = created(world, f"{root}/floatingips", floatingip={"floating_network_id": public})
+    forwarding = {"internal_port_id": port["id"], "internal_ip_address": port["fixed_ips"][0]["ip_address"]}
+    forwarding |= {"internal_port": 22, "external_port": 22, "protocol": "tcp"}
+    for path, body in [
+        (f"{root}/floatingips", {"floatingip": {"floating_network_id": public, "port_id": port["id"]}}),
+        (f"{root}/floatingips/{address}/port_forwardings", {"port_forwarding": forwarding}),
+        ("/nova0/v1/backup-plans", {"backup_plan": {"server_id": spare, "period": "daily", "rotation": 1}}),
+    ]:
+        id = created(world, path, **body)
+        assert not is_offered(world, spare), path
+        assert world.request("DELETE", f"{path}/{id}").ok
+        assert is_offered(world, spare), path
+    assert world.request("DELETE", f"{root}/floatingips/{address}").ok
+    assert world.request("PUT", f"{root}/routers/{router}/remove_router_interface", interface).ok
+    assert world.request("DELETE", f"{root}/routers/{router}").ok
+    assert world.request("DELETE", f"{root}/networks/{public}").ok
+    exposed = {"project_id": port["project_id"], "server_id": spare, "port": 22, "host": "lab1", "host_port": 20022}
+    row = world.store.write(lambda: ExposedPortRow.create(**exposed))  # The API would open a socket.
+    assert not is_offered(world, spare)
+    world.store.write(row.delete_instance)
+
+
+def test_every_table_that_can_refer_to_a_spare_is_checked():
+    """Add a new table to warm_pool.REFERENCES, or list it here if a spare cannot pass its rows on to a new server."""
+    harmless = {"port_binding", "fixed_address", "router_interface", "vpn", "console_token", "parent_request"}
+    columns = {(table, name) for table in declared() for name in ("server_id", "port_id") if name in table._meta.fields}
+    assert {table._meta.table_name for table, _ in columns - set(warm_pool.REFERENCES)} == harmless

@@ -12,19 +12,38 @@ from msgspec.structs import replace
 
 from nova0.controller.conductor import instance_actions
 from nova0.controller.context import RequestContext
-from nova0.controller.db.base_table import new_id, now
-from nova0.controller.db.compute_tables import HostRow, InstanceRow, spec_columns
-from nova0.controller.db.network_tables import NetworkRow
+from nova0.controller.db.base_table import Table, new_id, now, placeholders
+from nova0.controller.db.compute_tables import BackupPlanRow, HostRow, InstanceRow, spec_columns
+from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow
 from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.ec2.tables import RecordRow
 from nova0.controller.errors import BadRequest
 from nova0.controller.network import facade as networks
 from nova0.controller.network import groups
+from nova0.controller.network.allocation import subnets_of
+from nova0.controller.network.exposure import ExposedPortRow
+from nova0.controller.network.extensions import ipv6
+from nova0.controller.network.routing.tables import FloatingIpRow, ForwardingRow
+from nova0.controller.volume.tables import VolumeAttachmentRow
 from nova0.objects import instant
 from nova0.objects.instance import TRUE_WORDS
 from nova0.objects.server_spec import ServerSpec
 from nova0.objects.states import TaskState, VmState
 
 REFILL_DELAY_S = 2.0  # The server that took a spare gets the host's CPUs first.
+# A spare stays in the pool while a row of one of these tables refers to it or to one of its ports.
+REFERENCES: tuple[tuple[type[Table], str], ...] = (
+    (BackupPlanRow, "server_id"),
+    (ExposedPortRow, "server_id"),
+    (VolumeAttachmentRow, "server_id"),
+    (FloatingIpRow, "port_id"),
+    (ForwardingRow, "port_id"),
+)
+# All other columns of a port, including any that is added later, must have the value that a new port gets.
+_UNCOMPARED_COLUMNS = {
+    *("id", "network_id", "mac_address", "device_owner", "position", "security_groups"),
+    *("status", "revision", "created_at", "updated_at"),
+}
 
 
 def is_spare(row: InstanceRow) -> bool:
@@ -106,7 +125,7 @@ def _unsupported(spec: ServerSpec) -> dict[str, object]:
 
 
 def _fits(spare: InstanceRow, spec: ServerSpec) -> bool:
-    """Return whether a spare has the hardware, the placement and the security groups that a request asks for."""
+    """Return whether a spare has the requested hardware, placement and ports, and nothing that was added to it."""
     same = ("flavor", "image", "zone", "forced_host", "wanted_host", "requested_networks")
     if any(getattr(spare.shown_spec, name) != getattr(spec, name) for name in same):
         return False
@@ -115,9 +134,29 @@ def _fits(spare: InstanceRow, spec: ServerSpec) -> bool:
     if [port.network_id for port in ports] != [one["uuid"] for one in wanted]:
         return False
     group_ids = set(groups.ids_of(list(spec.security_groups), spare.project_id)) if ports else set()
-    return all(set(port.security_groups) == _groups_on(port.network_id, group_ids) for port in ports)
+    if not all(_is_like_new(port, spare, group_ids) for port in ports):
+        return False
+    ids = {"server_id": [spare.uuid], "port_id": [port.id for port in ports]}
+    is_used = any(table.where(f"{column} = ? LIMIT 1", id) for table, column in REFERENCES for id in ids[column])
+    return not is_used and not _has_ec2_records(spare, ports)
 
 
-def _groups_on(network_id: str, group_ids: set[str]) -> set[str]:
-    """Return the security groups that a new port on a network would get."""
-    return group_ids if NetworkRow.known("id", network_id).port_security_enabled else set()
+def _is_like_new(port: PortRow, spare: InstanceRow, group_ids: set[str]) -> bool:
+    """Return whether a port equals one that a boot would create now, apart from its identity and its addresses."""
+    is_secured = NetworkRow.known("id", port.network_id).port_security_enabled
+    new = PortRow(project_id=spare.project_id, device_id=spare.uuid, port_security_enabled=is_secured, made_by_us=True)
+    compared = PortRow._meta.fields.keys() - _UNCOMPARED_COLUMNS
+    if any(getattr(port, name) != getattr(new, name) for name in compared):
+        return False
+    if set(port.security_groups) != (group_ids if is_secured else set()):
+        return False
+    # A new port has an address of each automatic IPv6 subnet, and one of the other subnets for each IP version.
+    kind_of = {one.id: one.id if ipv6.is_automatic(one) else str(one.ip_version) for one in subnets_of(port.network_id)}
+    held = [kind_of.get(one.subnet_id, "") for one in FixedAddressRow.where("port_id = ?", port.id)]
+    return sorted(held) == sorted(set(kind_of.values()))
+
+
+def _has_ec2_records(spare: InstanceRow, ports: list[PortRow]) -> bool:
+    """Return whether the EC2 API has tags or attributes for the spare or its ports."""
+    ids = [f"i-{spare.id:08x}", *(f"eni-{port.id.replace('-', '')[:17]}" for port in ports)]  # See ec2/kinds.py.
+    return bool(RecordRow.where(f"project_id = ? AND id IN {placeholders(len(ids))}", spare.project_id, *ids))
