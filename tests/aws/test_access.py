@@ -1,6 +1,7 @@
-"""Readers and dry runs store nothing."""
+"""Readers and dry runs store nothing, and a suspended project serves nothing."""
 
 import pytest
+import requests
 from botocore import xform_name
 
 from nova0.controller.ec2.execution import ACTIONS
@@ -48,3 +49,25 @@ def test_a_reader_sees_a_server_of_a_project_that_has_never_used_ec2(cloud, acco
     seen = describe_everything(reader.ec2)
     [vpc], [instance] = seen["DescribeVpcs"]["Vpcs"], seen["DescribeInstances"]["Reservations"][0]["Instances"]
     assert instance["VpcId"] == seen["DescribeSubnets"]["Subnets"][0]["VpcId"] == vpc["VpcId"]
+
+
+@pytest.mark.parametrize(
+    ("name", "closed", "opened"), [("enabled", False, True), ("nova0:expires_at", "2020-01-01T00:00:00Z", "")]
+)
+def test_the_public_data_of_a_disabled_or_expired_project_is_closed(cloud, account, name, closed, opened):
+    bucket, stranger = account.bucket(ACL="public-read"), cloud.account()
+    account.s3.put_object(Bucket=bucket, Key="k", Body=b"data", ACL="public-read")
+    copy = {"Bucket": stranger.bucket(), "Key": "k", "CopySource": f"{bucket}/k"}
+
+    def answers():
+        return [requests.get(f"{cloud.url}/{bucket}{path}", timeout=30) for path in ("", "/k", "/missing")]
+
+    def update(value):
+        cloud.admin.ask("PATCH", "identity", f"/projects/{account.project_id}", json={"project": {name: value}})
+
+    update(closed)
+    assert [(one.status_code, "<Code>UserSuspended<" in one.text) for one in answers()] == [(403, True)] * 3
+    assert error_of(stranger.s3.copy_object, **copy) == "UserSuspended"
+    assert cloud.admin.ask("GET", "nova0", f"/buckets/{bucket}/content", params={"key": "k"}).content == b"data"
+    update(opened)
+    assert [one.status_code for one in answers()] == [200, 200, 404]

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from nova0.controller.caller import Caller
+from nova0.controller.compute.expiry import times as expiry
+from nova0.controller.db.identity_tables import DomainRow, ProjectRow
 from nova0.controller.errors import ApiError, AwsError
 from nova0.controller.s3.tables import BucketRow
 
@@ -29,17 +31,33 @@ def is_allowed(caller: Caller, call: str, project_id: str) -> bool:
 def bucket(caller: Caller, call: str, name: str) -> BucketRow:
     """Return a bucket on which the caller may make this call."""
     row = find(name)
-    if not is_allowed(caller, call, row.project_id):
-        raise denied()
+    check(caller, call, row, is_public=False)
     return row
 
 
 def listable(caller: Caller, name: str) -> BucketRow:
     """Return a bucket that is public or that the caller may read."""
     row = find(name)
-    if not (row.public or is_allowed(caller, READ, row.project_id)):
-        raise denied()
+    check(caller, READ, row, is_public=row.public)
     return row
+
+
+def check(caller: Caller, call: str, row: BucketRow, *, is_public: bool) -> None:
+    """Raise AwsError unless the caller may make the call, or the data is public and its project is active."""
+    if is_allowed(caller, call, row.project_id):
+        return
+    if not _is_active(row.project_id):  # Ceph's gateway gives this answer for the buckets of a suspended user.
+        raise AwsError("UserSuspended", "The project that owns the bucket is disabled or has expired.", 403)
+    if not is_public:
+        raise denied()
+
+
+def _is_active(project_id: str) -> bool:
+    project = ProjectRow.one("id", project_id)
+    if project is None or not project.enabled or expiry.has_passed(project.extra):
+        return False
+    domain = DomainRow.one("id", project.domain_id)
+    return domain is not None and bool(domain.enabled)
 
 
 def denied() -> AwsError:

@@ -40,8 +40,7 @@ def open_for_reading(caller: Caller, bucket: str, key: str) -> tuple[ObjectRow, 
     def look_up() -> tuple[ObjectRow, list[FileRow]]:
         owner, row = access.find(bucket), find(bucket, key)
         is_public = row.attributes.public if row else owner.public  # Only who may list learns that a key is missing.
-        if not (is_public or access.is_allowed(caller, access.READ, owner.project_id)):
-            raise access.denied()
+        access.check(caller, access.READ, owner, is_public=is_public)
         if row is None:
             raise no_such_key()
         return row, files.of(row.data_id)
