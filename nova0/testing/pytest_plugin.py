@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from nova0.testing import redirection
 from nova0.testing.cloud import CloudError, EphemeralCloud
 
 
@@ -17,18 +18,30 @@ def nova0_session_cloud() -> Iterator[EphemeralCloud]:
         yield cloud
 
 
+@pytest.fixture(autouse=True)
+def _nova0_default_cloud(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Redirect OpenStack clients during each test that uses the session's cloud. Other tests are not affected."""
+    if "nova0_session_cloud" not in request.fixturenames:
+        yield
+        return
+    with redirection.openstack_redirected(request.getfixturevalue("nova0_session_cloud")):
+        yield
+
+
 @pytest.fixture
-def nova0_cloud(nova0_session_cloud: EphemeralCloud) -> EphemeralCloud:
-    """An ephemeral nova0 cloud as it is after its start: an image, flavors, a network."""
+def nova0_cloud(nova0_session_cloud: EphemeralCloud) -> Iterator[EphemeralCloud]:
+    """An ephemeral nova0 cloud in its initial state, which is also the default cloud of `openstack.connect()`."""
     try:
         nova0_session_cloud.reset()
     except CloudError:  # an earlier test has ended it, or locked its administrator out
         nova0_session_cloud.stop()
         nova0_session_cloud.start()
-    return nova0_session_cloud
+    with redirection.openstack_redirected(nova0_session_cloud):  # A restarted cloud has another address.
+        yield nova0_session_cloud
 
 
 @pytest.fixture
-def nova0_boto3(nova0_cloud: EphemeralCloud) -> Any:
-    """A boto3 session for the EC2 and S3 APIs of `nova0_cloud`."""
+def nova0_boto3(nova0_cloud: EphemeralCloud, monkeypatch: pytest.MonkeyPatch) -> Any:
+    """A boto3 session for the EC2 and S3 APIs of `nova0_cloud`. Other new AWS clients also use that cloud."""
+    redirection.redirect_aws(nova0_cloud, monkeypatch)
     return nova0_cloud.boto3_session()
