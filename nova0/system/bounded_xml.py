@@ -12,7 +12,7 @@ from xml.parsers import expat
 
 MAX_ATTRIBUTES = 32  # This limit is for one element.
 PIECE_BYTES = 8192
-_NAME = re.compile(r"(?:[^\W\d][\w.-]{0,63}:)?([^\W\d][\w.-]{0,63})")
+_NAME = re.compile(r"(?:[A-Za-z_][A-Za-z0-9_.-]{0,63}:)?([A-Za-z_][A-Za-z0-9_.-]{0,63})")
 
 
 def parse(data: bytes, *, max_nodes: int, max_depth: int, pause: Callable[[], None] = lambda: None) -> Element:
