@@ -12,6 +12,7 @@ MAX_STATE_BYTES = 2 << 20
 SECURE_BOOT = "os_secure_boot=required"
 UEFI = "hw_firmware_type=uefi"
 BIOS = "hw_firmware_type=bios"
+KEYBOARD = "keyboard=usb"  # A host offers this if its machines have no built-in keyboard.
 # The supported values of the image properties that GuestDevices records. A host may offer only some of them.
 CHOICES = {
     "hw_firmware_type": ("bios", "uefi"),
@@ -48,6 +49,7 @@ class GuestDevices(msgspec.Struct, frozen=True, kw_only=True, gc=False, omit_def
     video_model: Word = ""  # The architecture's default if empty.
     boot_menu: bool = False
     windows: bool = False
+    keyboard: bool = False  # The first host decides this.
 
     @property
     def keeps_state(self) -> bool:
@@ -66,6 +68,7 @@ class GuestDevices(msgspec.Struct, frozen=True, kw_only=True, gc=False, omit_def
             "hw_video_model": self.video_model,
             "hw_boot_menu": self.boot_menu and "true",
             "os_type": self.windows and "windows",
+            "keyboard": self.keyboard and "usb",
         }
         return [f"{name}={value}" for name, value in values.items() if value]
 
@@ -73,7 +76,9 @@ class GuestDevices(msgspec.Struct, frozen=True, kw_only=True, gc=False, omit_def
         """Return the devices with the choices made that depend on what the host offers."""
         if not offered:
             return GuestDevices()
-        changes = {"firmware": "uefi"} if BIOS not in offered else {}
+        changes: dict[str, object] = {"firmware": "uefi"} if BIOS not in offered else {}
+        if KEYBOARD in offered:
+            changes["keyboard"] = True
         if self.secure_boot == "optional":
             changes["secure_boot"] = "required" if SECURE_BOOT in offered else "disabled"
         return msgspec.structs.replace(self, **changes)

@@ -17,7 +17,7 @@ from nova0.host.virt.libvirt import uefi
 from nova0.host.virt.libvirt.checks import machine
 from nova0.host.virt.libvirt.domain import firmware_state
 from nova0.host.virt.libvirt.guest_xml import guest_xml
-from nova0.objects.devices import MAX_STATE_BYTES, FirmwareState
+from nova0.objects.devices import KEYBOARD, MAX_STATE_BYTES, FirmwareState, GuestDevices
 from nova0.objects.errors import DriverError
 from nova0.objects.host import Hardware
 from nova0.objects.instance import BlankDisk, Rescue
@@ -184,6 +184,19 @@ def test_a_host_without_a_bios_gives_uefi_to_a_server_that_did_not_ask():
     devices = requested(INSTANCE.flavor, {"architecture": "aarch64"})
     assert devices.requirements() == []
     assert devices.on_host(("hw_firmware_type=uefi",)).keeps_state
+
+
+def test_only_a_new_arm64_server_gets_a_keyboard():
+    offered = ("hw_firmware_type=uefi", KEYBOARD)
+    arm = dataclasses.replace(MACHINE, arch="aarch64", firmwares=(dataclasses.replace(PLAIN, machines=("virt*",)),))
+
+    def keyboards(devices):
+        domain = ET.fromstring(guest_xml(replace(INSTANCE, devices=devices), FROM_DISK, arm))
+        return [one.get("bus") for one in domain.iterfind("devices/input[@type='keyboard']")]
+
+    new = GuestDevices().on_host(offered)
+    assert keyboards(new) == ["usb", "virtio"] and KEYBOARD in new.requirements()
+    assert keyboards(GuestDevices(firmware="uefi")) == keyboards(GuestDevices().on_host(offered[:1])) == []
 
 
 def test_doctor_finds_arm64_firmware_by_its_descriptor(tmp_path, monkeypatch):

@@ -14,6 +14,7 @@ _REMEDIES = {
     "hw_firmware_type": "install its UEFI firmware (ovmf)",
     "os_secure_boot": "install its UEFI firmware (ovmf)",
     "hw_tpm_version": "install swtpm and swtpm-tools",
+    "keyboard": "upgrade nova0",
 }
 
 

@@ -204,7 +204,8 @@ def _devices(
     wanted = instance.devices
     _add_disks(devices, instance, disks, _word(properties, "hw_cdrom_bus", usual).lower())
     buses = {target.get("bus") for target in devices.iterfind("disk/target")}
-    ET.SubElement(devices, "controller", type="usb", model="qemu-xhci" if "usb" in buses or wanted.windows else "none")
+    has_usb_input = wanted.windows or wanted.keyboard
+    ET.SubElement(devices, "controller", type="usb", model="qemu-xhci" if "usb" in buses or has_usb_input else "none")
     if wanted.scsi_model or ("scsi" in buses and (_is_stable_rescue(instance) or instance.drive)):
         ET.SubElement(devices, "controller", type="scsi", model=wanted.scsi_model or "virtio-scsi")
     for disk in devices.findall("disk") if wanted.disk_bus != "virtio" else ():
@@ -214,7 +215,7 @@ def _devices(
     devices.extend([interface(port, properties) for port in instance.ports])
     if "q35" in board or board.startswith("virt"):
         ET.SubElement(devices, "controller", type="pci", model="pcie-root")
-        controllers = bool(wanted.scsi_model) + wanted.windows
+        controllers = bool(wanted.scsi_model) + has_usb_input + wanted.keyboard
         for _ in range(
             PCIE_PORTS + controllers + len(instance.ports) + len(instance.volumes) + len(instance.blank_disks)
         ):
@@ -227,6 +228,9 @@ def _devices(
     screen = disks.directory / SCREEN
     if capabilities.vnc and fits(screen):
         ET.SubElement(devices, "input", type="tablet", bus="usb" if wanted.windows else "virtio")
+        # UEFI has a driver only for USB, which cloud kernels lack. QEMU uses the keyboard that was activated last.
+        for bus in ("usb", "virtio") if wanted.keyboard else ():
+            ET.SubElement(devices, "input", type="keyboard", bus=bus)
         devices.append(_screen(screen))
         video = ET.SubElement(devices, "video")
         ET.SubElement(video, "model", type=wanted.video_model or ("vga" if capabilities.arch == "x86_64" else "virtio"))

@@ -14,7 +14,7 @@ from nova0.config import CONF, declare
 from nova0.host.virt.libvirt.library import libvirt
 from nova0.host.virt.libvirt.uefi import Firmware
 from nova0.objects.architecture import AARCH64, X86_64
-from nova0.objects.devices import BIOS, SECURE_BOOT, UEFI, offer
+from nova0.objects.devices import BIOS, KEYBOARD, SECURE_BOOT, UEFI, offer
 from nova0.objects.errors import DriverError
 from nova0.objects.host import Hardware
 from nova0.objects.instance import GuestCpu
@@ -83,7 +83,7 @@ def devices(conn: Any, emulator: str, arch: str, virt_type: str, firmwares: tupl
     def values(device: str, enum: str) -> set[str]:
         return {value.text or "" for value in found.iterfind(f"devices/{device}/enum[@name='{enum}']/value")}
 
-    offered = [BIOS] if arch == X86_64 else []
+    offered = [BIOS] if arch == X86_64 else [KEYBOARD]
     offered += [UEFI] if any(not one.secure_boot for one in firmwares) else []
     offered += [SECURE_BOOT] if any(one.secure_boot for one in firmwares) else []
     if "emulator" in values("tpm", "backendModel") and os.geteuid() == 0:  # Only root can move the TPM's state.
