@@ -13,6 +13,7 @@ SECURE_BOOT = "os_secure_boot=required"
 UEFI = "hw_firmware_type=uefi"
 BIOS = "hw_firmware_type=bios"
 KEYBOARD = "keyboard=usb"  # A host offers this if its machines have no built-in keyboard.
+CPU_LAYOUT = "cpu_layout=true"  # A host offers this if it applies GuestSpec.cpu_layout.
 # The supported values of the image properties that GuestDevices records. A host may offer only some of them.
 CHOICES = {
     "hw_firmware_type": ("bios", "uefi"),

@@ -125,6 +125,16 @@ class GuestCpu(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     features: tuple[Word, ...] = ()
 
 
+class CpuLayout(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """The topology of a guest's vCPUs, and the width of their physical addresses."""
+
+    sockets: Count
+    cores: Count
+    threads: Count
+    address_mode: Literal["", "emulate", "passthrough"] = ""  # The CPU model's width applies if this is empty.
+    address_bits: Count = 0  # Only the mode emulate uses this.
+
+
 class GuestSpec(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """The part of a ServerSpec that a host needs, too: what stands here reaches the host with its Instance."""
 
@@ -140,6 +150,7 @@ class GuestSpec(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     cdrom: Cdrom | None = None  # None: it has no drive
     files: dict[Name, Base64] = {}  # its personality: path in the guest -> content
     cpu: GuestCpu | None = None  # the baseline of all hosts when it was placed
+    cpu_layout: CpuLayout | None = None  # Without one, each vCPU is a socket.
     machine_type: Word = ""  # with its version, as it first booted: pc-i440fx-7.2
     devices: GuestDevices = GuestDevices()
 

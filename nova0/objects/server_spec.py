@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.objects.fields import Free, HostName, Name, Short
-from nova0.objects.instance import GuestSpec
+from nova0.objects.instance import CpuLayout, GuestSpec
 
 
 class ServerSpec(GuestSpec, frozen=True, kw_only=True, gc=False):
@@ -25,6 +25,7 @@ class ServerSpec(GuestSpec, frozen=True, kw_only=True, gc=False):
     requested_networks: list[dict[str, str]] | str | None = None  # [{"uuid" | "port", "fixed_ip"?, "tag"?}] | "none"
     security_groups: list[Short] = []  # names or ids
     block_devices: list[dict[str, Any]] = []  # block_device_mapping_v2 as normalised
+    old_cpu_layout: CpuLayout | None = None  # Reverting the last resize or migration restores this.
     shelved: bool = False  # of a server whose root is a volume: any other has an image to show that
     root_device_name: Short = "/dev/vda"
     disk_config: Short = "MANUAL"  # or "AUTO"

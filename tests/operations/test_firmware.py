@@ -57,6 +57,24 @@ def test_the_state_follows_a_server_through_every_move(world):
     assert len([path for host in world.host_dirs.values() for path in host.glob("instances/*/*.nvram")]) == 1
 
 
+def test_the_cpu_topology_follows_a_resize_its_revert_and_a_rebuild(world):
+    def topology():
+        layout = world.machines[world.show(server)[HOST]].guests.records.get(server).instance.cpu_layout
+        return layout and (layout.sockets, layout.cores)
+
+    for vcpus in (2, 4):
+        flavor = {"id": f"cpus{vcpus}", "name": f"cpus{vcpus}", "vcpus": vcpus, "ram": 64, "disk": 2}
+        assert world.request("POST", "/v2.1/flavors", {"flavor": flavor}).ok
+    server = world.boot(imageRef=world.new_image(os_type="windows"), flavorRef="cpus2")
+    assert topology() == (1, 2)
+    world.do(server, "resize", {"flavorRef": "cpus4"})
+    assert topology() == (1, 4)
+    world.do(server, "revertResize")
+    assert topology() == (1, 2)
+    world.do(server, "rebuild", {"imageRef": world.image})
+    assert topology() is None
+
+
 def test_a_revert_restores_the_state_that_matches_the_old_disk(world):
     server = world.boot(imageRef=world.new_image(**MODERN))
     write_state(world, server, b"before")

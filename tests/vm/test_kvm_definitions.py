@@ -5,6 +5,7 @@ libvirt applies the same checks when it builds QEMU's command line for `domainXM
 
 import json
 import os
+import re
 import xml.etree.ElementTree as ET
 from pathlib import Path
 
@@ -21,9 +22,10 @@ from nova0.host.virt.libvirt.library import libvirt
 from nova0.host.virt.libvirt.migration import incoming_xml
 from nova0.host.virt.libvirt.own_daemon import OwnDaemon
 from nova0.objects.devices import GuestDevices
+from nova0.objects.instance import CpuLayout
 from tests.tiers import sample
 from tests.vm import kvm_qemu
-from tests.vm.guests import instance
+from tests.vm.guests import FLAVOR, instance
 from tests.vm.hosts import run
 from tests.vm.networks import CLUSTER
 
@@ -122,6 +124,18 @@ def test_libvirt_accepts_a_new_server(open_driver, mode):
 def test_libvirt_accepts_the_enlightenments_of_windows(open_driver):
     driver = open_driver()
     assert "hv-relaxed" in command_line(driver, definition(driver, define(driver, devices=GuestDevices(windows=True))))
+
+
+def test_qemu_gets_the_topology_and_the_address_width_and_a_migration_keeps_them(open_driver):
+    driver, flavor = open_driver(), replace(FLAVOR, vcpus=8)
+    layout = CpuLayout(sockets=1, cores=4, threads=2, address_mode="passthrough")
+    ours = definition(driver, define(driver, flavor=flavor, cpu_layout=layout))
+    arguments = command_line(driver, incoming_xml.domain(ours.encode(), ours))
+    assert re.search("sockets=1,.*cores=4,threads=2", arguments) and "host-phys-bits=on" in arguments
+
+    from_older_host = re.sub("<(topology|maxphysaddr) .*/>", "", ours)
+    arguments = command_line(driver, incoming_xml.domain(from_older_host.encode(), ours))
+    assert "sockets=8" in arguments and "phys-bits" not in arguments
 
 
 def test_a_guest_that_an_earlier_release_defined_starts_with_the_same_hardware(open_driver):

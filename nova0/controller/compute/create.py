@@ -17,7 +17,7 @@ import msgspec
 from oslo_config import cfg
 
 from nova0.config import declare
-from nova0.controller.compute import block_devices, boot_image, flavors, server_groups, warm_pool
+from nova0.controller.compute import block_devices, boot_image, cpu_layout, flavors, server_groups, warm_pool
 from nova0.controller.compute import devices as guest_devices
 from nova0.controller.compute.expiry import times as expiry
 from nova0.controller.conductor import instance_actions
@@ -132,6 +132,7 @@ def boot(context: RequestContext, wanted: Wanted, route: CellRoute | None = None
             deletion_protected=wanted.deletion_protected,
             delete_on_shutdown=wanted.delete_on_shutdown,
             devices=hardware,
+            cpu_layout=cpu_layout.requested(flavor, origin.properties),
             root_device_name=device_path("vda", hardware.disk_bus),
             image=image,
             root_volume=origin if isinstance(origin, RootVolume) else None,

@@ -11,7 +11,9 @@ from nova0.controller.scheduler.hosts import compatibility
 from nova0.host.virt.libvirt import capacity
 from nova0.host.virt.libvirt.domain import hardware
 from nova0.host.virt.libvirt.guest_xml import guest_xml
+from nova0.objects.devices import CPU_LAYOUT
 from nova0.objects.host import Hardware, HostState
+from nova0.objects.instance import CpuLayout
 from tests.unit.virt.test_guest_xml import FROM_DISK, INSTANCE, MACHINE
 
 pytestmark = pytest.mark.quick
@@ -56,6 +58,14 @@ def test_only_an_existing_server_migrates_live_to_a_host_of_the_previous_release
     old = host("old", Hardware(machine_types=emulating.hardware.machine_types))
     assert compatibility.refusal(EXISTING, emulating, old) == compatibility.refusal(EXISTING, old, emulating) == ""
     assert "old does not support qemu64" in compatibility.refusal(placed(INSTANCE, emulating), emulating, old)
+
+
+def test_a_guest_with_a_cpu_topology_migrates_live_only_to_a_host_that_applies_it(emulating):
+    server = replace(EXISTING, cpu_layout=CpuLayout(sockets=1, cores=2, threads=1))
+    new = host("new", replace(emulating.hardware, devices=(CPU_LAYOUT,)))
+    assert cpu_element(server, new).find("topology").get("cores") == "2"
+    assert compatibility.refusal(server, emulating, new) == compatibility.refusal(server, new, new) == ""
+    assert "CPU topology" in compatibility.refusal(server, new, emulating)
 
 
 def test_a_host_does_not_offer_the_foreign_architectures_that_libvirt_lists():

@@ -10,7 +10,15 @@ import msgspec
 from msgspec import UNSET, UnsetType, field
 from msgspec.structs import replace
 
-from nova0.controller.compute import block_devices, boot_image, create, devices, driver_support, server_actions
+from nova0.controller.compute import (
+    block_devices,
+    boot_image,
+    cpu_layout,
+    create,
+    devices,
+    driver_support,
+    server_actions,
+)
 from nova0.controller.compute.expiry import times as expiry
 from nova0.controller.compute.operations.boot import VOLUMES_LOOK_S
 from nova0.controller.compute.operations.replacement import Replacement, ReplacementState
@@ -134,6 +142,7 @@ class Rebuild(Replacement[RebuildState]):
             is_qemu = host is not None and host.state.get("hypervisor_type") == "QEMU"
             # A libvirt host of release 0.1.0 reports no devices. The request stays as it is, so check_image refuses it.
             spec["devices"] = wanted if is_qemu and not offered else wanted.on_host(offered)
+            spec["cpu_layout"] = cpu_layout.requested(flavor, (root or image).properties)
             spec["root_device_name"] = device_path("vda", spec["devices"].disk_bus)
         if body.key_name is not UNSET:
             spec["keypair"] = create.keypair(context, body.key_name)

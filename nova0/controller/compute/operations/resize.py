@@ -14,7 +14,7 @@ from msgspec import field
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
-from nova0.controller.compute import create, devices
+from nova0.controller.compute import cpu_layout, create, devices
 from nova0.controller.compute.operations.move import Move, MoveState
 from nova0.controller.compute.operations.staged import TRANSFER_TIMEOUT_S
 from nova0.controller.conductor.kinds import ServerAction, Task, on_a_host
@@ -73,13 +73,16 @@ class Resize(Move[ResizeState]):
         devices.check_resize(row.spec, new)
         data = cls.recorded(row, context, "resize", new)
         data["spec"]["blanks"] = msgspec.to_builtins(blank_disks.of_resize(row, new))
+        data["spec"]["cpu_layout"] = msgspec.to_builtins(cpu_layout.requested(new, row.spec.image_properties))
         if body.disk_config:
             data["spec"]["disk_config"] = body.disk_config
         return data | {"avoid": [] if CONF.allow_resize_to_same_host else [row.host], "confirm": body.confirm}
 
     @classmethod
     def recorded(cls, row: InstanceRow, context: RequestContext, migration_type: str, flavor: Flavor) -> dict[str, Any]:
-        return super().recorded(row, context, migration_type, flavor) | {"carries": len(row.spec.ephemeral_disks)}
+        data = super().recorded(row, context, migration_type, flavor)
+        data["spec"]["old_cpu_layout"] = msgspec.to_builtins(row.spec.cpu_layout)
+        return data | {"carries": len(row.spec.ephemeral_disks)}
 
     @classmethod
     def abandoned(cls, row: OperationRow) -> None:

@@ -43,7 +43,11 @@ class RevertResize(Move[MoveState]):
             "migration": migration.uuid,
             "target": migration.source_compute,
             "images": cls.images_of(row),
-            "spec": {"flavor": msgspec.to_builtins(migration.old_flavor), "disk": migration.old_disk},
+            "spec": {
+                "flavor": msgspec.to_builtins(migration.old_flavor),
+                "disk": migration.old_disk,
+                "cpu_layout": msgspec.to_builtins(row.spec.old_cpu_layout),
+            },
         }
 
     @classmethod

@@ -7,6 +7,7 @@ from functools import lru_cache
 from typing import Any
 
 from nova0.objects.capabilities import Operation, serving, vm_mode
+from nova0.objects.devices import CPU_LAYOUT
 from nova0.objects.host import Hardware, HostState
 from nova0.objects.instance import GuestCpu, GuestSpec, disk_on
 
@@ -70,6 +71,8 @@ def refusal(spec: GuestSpec, source: HostState, target: HostState) -> str:
     machine_type = source.hardware.machine_type_for(spec, spec.image_properties)
     if machine_type and machine_type not in target.hardware.machine_types:
         return f"{target.host} does not support machine type {machine_type}"
+    if spec.cpu_layout and CPU_LAYOUT in source.hardware.devices and CPU_LAYOUT not in target.hardware.devices:
+        return f"{target.host} does not support the server's CPU topology or address width: upgrade nova0 there"
     if lacks := target.hardware.lacks(source.hardware.cpu_for(spec)):
         return f"{target.host} does not support {named(lacks)} for guest CPUs (cpu_mode {target.hardware.cpu_mode})"
     return ""

@@ -70,6 +70,9 @@ def guest_xml(instance: Instance, disks: GuestDisks, capabilities: HostCapabilit
         ET.SubElement(features, "apic")
     if capabilities.hardware.cpu_mode != "none" or capabilities.hardware.cpu_for(instance).model:
         domain.append(_cpu(instance, capabilities.hardware))
+    has_x86_kvm = (capabilities.arch, capabilities.virt_type) == (X86_64, "kvm")
+    if instance.cpu_layout:
+        platform_xml.add_cpu_layout(domain, instance.cpu_layout, has_x86_kvm)
     ET.SubElement(domain, "clock", offset="utc")
     _text(domain, "on_poweroff", "destroy")
     _text(domain, "on_reboot", "restart")
@@ -79,7 +82,7 @@ def guest_xml(instance: Instance, disks: GuestDisks, capabilities: HostCapabilit
         boot_disk = instance.rescue.disk if instance.rescue else instance.disk
         platform_xml.add_firmware(domain, firmware, disks.directory / nvram_name(boot_disk))
     if instance.devices.windows:
-        platform_xml.add_windows_settings(domain, (capabilities.arch, capabilities.virt_type) == (X86_64, "kvm"))
+        platform_xml.add_windows_settings(domain, has_x86_kvm)
     _check(domain, instance)
     ET.indent(domain)
     return ET.tostring(domain, encoding="unicode") + "\n"

@@ -1,4 +1,4 @@
-"""The parts of a domain's XML that describe its firmware, clock, TPM and disk addresses. All functions are pure."""
+"""The parts of a domain's XML that describe its firmware, CPUs, clock, TPM and disk addresses, as pure functions."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from pathlib import Path
 from nova0.host.virt.libvirt.uefi import Firmware
 from nova0.objects.devices import GuestDevices
 from nova0.objects.errors import DriverError
+from nova0.objects.instance import CpuLayout
 
 # Nova enables the same Hyper-V enlightenments for Windows.
 _HYPERV = ("relaxed", "vapic", "spinlocks", "vpindex", "runtime", "synic", "reset", "frequencies", "tlbflush", "ipi")
@@ -23,6 +24,15 @@ def add_firmware(domain: ET.Element, firmware: Firmware, variables: Path) -> Non
     ET.SubElement(os, "nvram", template=str(firmware.template)).text = str(variables)
     if firmware.needs_smm:
         ET.SubElement(domain.findall("features")[0], "smm", state="on")
+
+
+def add_cpu_layout(domain: ET.Element, layout: CpuLayout, has_x86_kvm: bool) -> None:
+    """Add the topology, and with KVM on x86 the address width. QEMU can set the width of no other CPU."""
+    cpu = (domain.findall("cpu") or [ET.SubElement(domain, "cpu")])[0]
+    ET.SubElement(cpu, "topology", sockets=str(layout.sockets), cores=str(layout.cores), threads=str(layout.threads))
+    if layout.address_mode and has_x86_kvm:
+        bits = {"bits": str(layout.address_bits)} if layout.address_bits else {}
+        ET.SubElement(cpu, "maxphysaddr", {"mode": layout.address_mode} | bits)
 
 
 def add_windows_settings(domain: ET.Element, has_x86_kvm: bool) -> None:

@@ -14,7 +14,7 @@ from nova0.config import CONF, declare
 from nova0.host.virt.libvirt.library import libvirt
 from nova0.host.virt.libvirt.uefi import Firmware
 from nova0.objects.architecture import AARCH64, X86_64
-from nova0.objects.devices import BIOS, KEYBOARD, SECURE_BOOT, UEFI, offer
+from nova0.objects.devices import BIOS, CPU_LAYOUT, KEYBOARD, SECURE_BOOT, UEFI, offer
 from nova0.objects.errors import DriverError
 from nova0.objects.host import Hardware
 from nova0.objects.instance import GuestCpu
@@ -90,7 +90,7 @@ def devices(conn: Any, emulator: str, arch: str, virt_type: str, firmwares: tupl
         offered += offer("hw_tpm_version", values("tpm", "backendVersion"))
         offered += offer("hw_tpm_model", values("tpm", "model"))
     offered += offer("hw_disk_bus", values("disk", "bus")) + offer("hw_video_model", values("video", "modelType"))
-    return (*offered, *offer("hw_scsi_model"), *offer("hw_boot_menu"), *offer("os_type"))
+    return (*offered, *offer("hw_scsi_model"), *offer("hw_boot_menu"), *offer("os_type"), CPU_LAYOUT)
 
 
 def machine_types(capabilities: str, arch: str) -> dict[str, str]:

@@ -17,7 +17,7 @@ from nova0.system import bounded_xml
 _PLAIN = re.compile(r"[A-Za-z0-9_.:+-]{0,64}")
 MAX_NODES = 8192
 MAX_DEPTH = 7
-_CPU = {"model", "vendor", "feature"}
+_CPU = {"model", "vendor", "feature", "topology", "maxphysaddr"}
 _CONTROLLER = {"model", "target", "address", "master"}
 _CONTROLLERS = {"pci", "usb", "ide", "sata", "scsi", "virtio-serial"}
 _ADDRESSES = {"pci", "drive", "isa", "usb", "virtio-serial", "virtio-mmio"}
@@ -95,7 +95,7 @@ def _one(parent: ET.Element, path: str) -> ET.Element:
 
 
 def _take_cpu(source: ET.Element, made: ET.Element) -> None:
-    """Its sockets and cells stay the target's own."""
+    """Give the target's definition the CPU that the guest runs with. Only the NUMA cells stay the target's own."""
     own, theirs = made.find("cpu"), source.find("cpu")
     cpu = ET.Element("cpu") if theirs is None else _copy(theirs, _CPU)
     cpu_check.disable(cpu)
