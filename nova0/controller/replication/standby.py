@@ -93,6 +93,9 @@ class Sender:
             raise BadArguments(f"{host} is the controller: choose another machine as the standby")
         if self._target and self._target.host != host:
             raise BadArguments(f"{self._target.host} is already the standby: run `nova0 standby rm` first")
+        topics = [member.topics for member in self._node.members() if member.node == f"{host}/host"]
+        if topics and topics[0] and ReplicaAPI.topic not in topics[0]:
+            raise BadArguments(f"{host} runs a release that cannot be a standby: upgrade nova0 on {host} first")
         self._node.stub(ReplicaAPI, host).begin(self._node.settings.store_id)
         self.stop()
         self._target = Target(host, (self._node.roster.key_of(host) or (b"", b""))[1])
