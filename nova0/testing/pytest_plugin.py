@@ -10,11 +10,22 @@ import pytest
 from nova0.testing import redirection
 from nova0.testing.cloud import CloudError, EphemeralCloud
 
+_EXTERNAL_NETWORK = "nova0_external_network"
+_cloud_options: dict[str, Any] = {}
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addini(_EXTERNAL_NETWORK, "give nova0's cloud an external network and a router", type="bool", default=None)
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    _cloud_options["external_network"] = config.getini(_EXTERNAL_NETWORK)
+
 
 @pytest.fixture(scope="session")
 def nova0_session_cloud() -> Iterator[EphemeralCloud]:
     """One ephemeral nova0 cloud for the whole run, as earlier tests left it."""
-    with EphemeralCloud() as cloud:
+    with EphemeralCloud(**_cloud_options) as cloud:
         yield cloud
 
 

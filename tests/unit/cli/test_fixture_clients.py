@@ -34,6 +34,8 @@ def test_aws(nova0_boto3, nova0_cloud, monkeypatch):
     keys = boto3.DEFAULT_SESSION.get_credentials()
     assert (keys.access_key, keys.token) == (nova0_cloud.aws_environment["AWS_ACCESS_KEY_ID"], None)
     assert boto3.Session().available_profiles == [] and os.environ["AWS_BUCKET_OF_THE_APP"] == "kept"
+    with pytest.raises(Exception, match="external network"):
+        boto3.client("ec2").allocate_address()
     boto3.client("s3").create_bucket(Bucket="files")
     assert [one["Name"] for one in nova0_boto3.client("s3").list_buckets()["Buckets"]] == ["files"]
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "own")
@@ -85,6 +87,6 @@ def test_an_applications_own_clients_use_the_test_cloud(tmp_path):
         "AWS_EC2_METADATA_DISABLED": "true",
         "AWS_BUCKET_OF_THE_APP": "kept",
     }
-    command = [sys.executable, "-m", "pytest"]
+    command = [sys.executable, "-m", "pytest", "-o", "nova0_external_network=false"]
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=180)
     assert "5 passed" in done.stdout, done.stdout
