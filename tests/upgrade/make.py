@@ -9,6 +9,7 @@ tests/upgrade/DATE-COMMIT.tar.xz, with what the API had told of it.
 from __future__ import annotations
 
 import datetime
+import json
 import sqlite3
 import subprocess
 import sys
@@ -20,6 +21,7 @@ from pathlib import Path
 from typing import Any
 
 from nova0.controller.db.base_table import declared
+from tests.aws.clouds import Account
 from tests.upgrade import fixture
 from tests.upgrade.cloud import MACHINES, Api, Cloud
 from tests.waiting import wait_until
@@ -35,6 +37,11 @@ BY_HAND = (
     "INSERT INTO shelved_firmware (instance_uuid, state) VALUES ('00000000-0000-4000-8000-000000000000', '{}')",
     "INSERT INTO kept_copy (instance_uuid, host) VALUES ('00000000-0000-4000-8000-000000000000', 'away')",
     "INSERT INTO debt (host, method, arguments, created_at) VALUES ('away', 'delete', '[]', 1.5)",
+    "INSERT INTO parent_request (server_id, generation, created_at) VALUES ('withdrawn', 1, 4e9)",
+    "INSERT INTO cell (name, cloud_id, url, tls_name, certificates, uses_system_trust, sealed_secret, is_enabled, "
+    "weight_offset, error, changed_at, reported_sites, created_at) "
+    "VALUES ('away', 'away', 'https://127.0.0.1:9', 'away', '', 0, '', 0, 0, 'it is unreachable', 1.5, '[]', 1.5)",
+    "INSERT INTO cell_copy (cell, kind, id, project_id, version) VALUES ('away', 'project', 'gone', 'gone', '')",
 )
 
 
@@ -75,6 +82,7 @@ def use(cloud: Cloud) -> dict[str, Any]:
     routing(admin, demo, port)
     placement(admin, demo)
     volumes(admin, demo)
+    told["aws"] = aws(cloud, demo)
     told["api"] = cloud.told()
 
     past = cloud.boot(demo, "past")
@@ -107,6 +115,20 @@ def use(cloud: Cloud) -> dict[str, Any]:
     if empty := empty_tables(cloud):
         raise SystemExit(f"these tables have no row, so no test would migrate one: {', '.join(empty)}")
     return {**told, "coming": coming, "going": going}
+
+
+def aws(cloud: Cloud, demo: Api) -> dict[str, str]:
+    """Store an encrypted object, an unfinished upload, an EC2 tag and a certificate. Return the key and the upload."""
+    keys = json.loads(cloud.nova0("lab1", "aws", "env", "--json"))
+    found = {"access": keys["AWS_ACCESS_KEY_ID"], "secret": keys["AWS_SECRET_ACCESS_KEY"]}
+    account = Account(cloud.url, found["access"], found["secret"], None)
+    account.s3.create_bucket(Bucket="files")
+    account.s3.put_object(Bucket="files", Key="words", Body=BYTES, ServerSideEncryption="AES256")
+    found["upload"] = account.s3.create_multipart_upload(Bucket="files", Key="later")["UploadId"]
+    account.s3.upload_part(Bucket="files", Key="later", UploadId=found["upload"], PartNumber=1, Body=BYTES)
+    account.ec2.create_tags(Resources=[account.ec2.describe_vpcs()["Vpcs"][0]["VpcId"]], Tags=[{"Key": "old"}])
+    demo("POST", "/nova0/v1/certificates", {})
+    return found
 
 
 def identity(admin: Api, demo: Api) -> dict[str, str]:

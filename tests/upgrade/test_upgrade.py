@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from nova0.cli.machine import state
-from tests.upgrade import fixture
+from tests.aws.clouds import Account
+from tests.upgrade import fixture, make
 from tests.upgrade.cloud import MACHINES, Api, Cloud, lost
 from tests.upgrade.releases import RELEASES
 
@@ -38,6 +39,12 @@ def test_a_cloud_of_an_earlier_commit_goes_on(archive, tmp_path):
         Api(cloud.url, {"methods": ["application_credential"], "application_credential": told["credential"]}, {})
         assert (tmp_path / "lab1/token.key").read_bytes() == key, "tokens given out before the upgrade stay good"
         assert demo("GET", f"/image/v2/images/{told['image']}/file").startswith(b"an image of a few words")
+        if keys := told.get("aws"):
+            account = Account(cloud.url, keys["access"], keys["secret"], None)
+            assert account.s3.get_object(Bucket="files", Key="words")["Body"].read() == make.BYTES
+            [part] = account.s3.list_parts(Bucket="files", Key="later", UploadId=keys["upload"])["Parts"]
+            assert part["Size"] == len(make.BYTES) and account.ec2.describe_vpcs()["Vpcs"][0]["Tags"][0]["Key"] == "old"
+            assert len(demo("GET", "/nova0/v1/certificates")["certificates"]) == 1
 
         servers = {one["name"]: one["id"] for one in demo("GET", "/v2.1/servers")["servers"]}
         for name in ("runs", "runs-too", "coming"):  # a host that had not taken up its guest would not know it
