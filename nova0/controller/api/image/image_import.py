@@ -37,7 +37,8 @@ def _known(given: dict[str, Any], schema: dict[str, Any]) -> dict[str, Any]:
 
 @route("POST", "/images/<image_id>/import", needs="member", success=202, body=_IMPORT, returns=None)
 def start(request: Request, image_id: str) -> Answer:
-    body = _known(request.body, _IMPORT) | {"method": _known(request.body["method"], _IMPORT["properties"]["method"])}
+    body = _known(request.body, _IMPORT)
+    body["method"] = _known(body["method"], _IMPORT["properties"]["method"])
     service.start(
         request,
         image_id,

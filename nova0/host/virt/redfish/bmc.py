@@ -137,7 +137,7 @@ class Bmc(Machine):
 
         with self._talking():
             self._system.refresh()
-            count, seen = 0, set()
+            count, seen = 0, set[str]()
             with suppress(sushy.exceptions.MissingAttributeError, sushy.exceptions.ResourceNotFoundError):
                 for storage in self._system.storage.get_members():
                     drives = {drive.path: drive.json for drive in storage.drives if drive.path not in seen}

@@ -39,11 +39,11 @@ def build(work: Path, progress: Callable[[str], None]) -> Parts:
     packages.require_apt()
     archive, tree, kernel = packages.Archive("amd64", work), work / "tree", _kernel_package()
     names = [kernel, "systemd-boot-efi", *archive.with_libraries(["busybox", "fdisk"])]
-    for module, package in FIRMWARE.items():
-        if _is_available(package):
-            names.append(package)
+    for module, firmware in FIRMWARE.items():
+        if _is_available(firmware):
+            names.append(firmware)
         else:
-            progress(f"apt does not know {package}, so {module} NICs will not work: enable non-free-firmware for them")
+            progress(f"apt does not know {firmware}, so {module} NICs will not work: enable non-free-firmware for them")
     progress(f"downloading {len(names)} packages")
     for package in archive.download(names, work / "archives"):
         packages.unpack(package, tree)
