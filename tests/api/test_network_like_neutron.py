@@ -85,7 +85,8 @@ def test_the_compute_api_lists_external_networks(me, outside):
 def test_an_mtu_of_zero_selects_the_default(me):
     usual, small = make_network(me)["mtu"], make_network(me, mtu=1300)
     assert make_network(me, mtu=0)["mtu"] == usual
-    refused(me.put(f"{V2}/networks/{small['id']}", {"network": {"mtu": 0}}), 400, "mtu")
+    assert me.put(f"{V2}/networks/{small['id']}", {"network": {"mtu": 0}}).json()["network"]["mtu"] == usual
+    refused(me.put(f"{V2}/networks/{small['id']}", {"network": {"mtu": 575}}), 400, "mtu")
     refused(me.post(f"{V2}/networks", {"network": {"mtu": 575}}), 400, "mtu")
 
 

@@ -171,12 +171,6 @@ def test_port_bindings_and_floating_ip_pools_are_paged(cloud):
         assert first not in result(cloud.admin.get(f"{V2}/{path}?limit=1&marker={first[key]}"))
 
 
-def test_an_update_to_the_mtu_0_selects_the_default(cloud):
-    path = f"{V2}/networks/{make_network(cloud.demo, mtu=1300)['id']}"
-    assert result(cloud.demo.put(path, {"network": {"mtu": 0}}))["mtu"] == make_network(cloud.demo)["mtu"] == 1450
-    refused(cloud.demo.put(path, {"network": {"mtu": 20}}), 400, "less than the minimum")
-
-
 def test_the_subnets_of_an_external_network_agree_with_the_extension(cloud):
     assert cloud.demo.get(f"{V2}/extensions/subnet-external-network").ok
     outside = make_subnet(cloud.admin, make_network(cloud.admin, **{"router:external": True}), "198.51.100.128/25")
