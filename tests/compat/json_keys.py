@@ -284,6 +284,7 @@ def _administration(cli: Scenario) -> None:
         restore backups --disks
         store copy state/store.sqlite copy.sqlite
         store accept
+        store files
         adopt
     """)
     cli.each("doctor --fake\nstatus\nupgrade-check", codes=(0, 1, 2))

@@ -60,7 +60,7 @@ PYTHON_NAMES = {
     "nova0.objects.instance": "GuestSpec Instance",
     "nova0.objects.server_spec": "ServerSpec",
     "nova0.testing": "CloudError EphemeralCloud",
-    "nova0.testing.pytest_plugin": "nova0_cloud nova0_session_cloud",
+    "nova0.testing.pytest_plugin": "nova0_boto3 nova0_cloud nova0_session_cloud",
     "tests.unit.virt.driver_contract": "DriverContract",
 }
 
