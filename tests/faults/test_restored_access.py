@@ -109,5 +109,6 @@ def test_revoked_access_stays_revoked_unless_the_operator_revives_it(cloud, tmp_
     done = machine.json("restore", newer, "--yes")
     assert done["revoked"] == [] and done["warnings"][0].startswith(f"{WARNING}the replaced database does not descend")
 
+    assert "applies only" in machine.run("restore", old, "--keep-store", "--revive-access", code=2).stderr
     assert f"{WARNING}--revive-access" in machine.run("restore", old, "--yes", "--revive-access").stdout
     assert all(access().values()) and leaked.s3.list_buckets()["Buckets"]

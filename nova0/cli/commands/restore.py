@@ -27,7 +27,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     what.add_argument("--disks", action="store_true", help="restore all servers and volumes that no host has")
     what.add_argument("--server", metavar="NAME", help="restore one lost or deleted server, with its lost volumes")
     what.add_argument("--volume", metavar="NAME", help="restore one lost or deleted volume")
-    what.add_argument(
+    parser.add_argument(
         "--revive-access", action="store_true", help="also undo password changes, revocations and deletions of users"
     )
     parser.add_argument("--backup", metavar="NAME", help="the backup in the directory (default: the newest)")
@@ -39,13 +39,17 @@ def run(args: argparse.Namespace) -> int:
 
     import msgspec
 
+    from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
     from nova0.cli.output import say, show_json
     from nova0.cli.store import data_files, restoring
     from nova0.controller.data_files.audit import Missing
     from nova0.controller.db.transfer import archive
 
-    if args.disks or args.server is not None or args.volume is not None:
+    only_disks = args.disks or args.server is not None or args.volume is not None
+    if args.revive_access and (only_disks or args.keep_store):
+        raise Failure("--revive-access applies only when the database is restored", code=2)
+    if only_disks:
         from nova0.cli.backups import commands
 
         return commands.restore_disks(args)
