@@ -19,6 +19,7 @@ from tests.timing import also_timed
 from tests.unit.cli.test_up import NOVA0
 from tests.unit.cli.test_up import box as box  # a fixture
 from tests.unit.cli.test_up import lab as lab  # a fixture
+from tests.waiting import wait_until
 
 
 def test_several_servers_are_stopped_started_and_deleted_and_who_is_missing_is_said(lab):
@@ -77,16 +78,20 @@ def test_an_interrupt_says_what_became_of_the_server(box):
 def test_names_of_what_there_is_complete_and_nothing_is_said_when_the_cloud_is_away(lab):
     lab.run("launch", "tiny", "web 1")
 
-    def complete(*words, **more):
+    def complete_once(*words, **more):
         done = lab.run("--complete", *words, **more)
         assert done.stderr == ""
         return done.stdout.splitlines()
 
+    def complete(*words):
+        """Completion gives up after one second, which a busy machine can exceed."""
+        return wait_until(lambda: complete_once(*words), f"a completion of {words}")
+
     assert complete("rm", "") == complete("ssh", "we") == complete("stop", "") == ["web 1"]
-    assert complete("rm", "web 1", "") == []
+    assert complete_once("rm", "web 1", "") == []
     assert complete("launch", "") == ["tiny"] and "m1.micro" in complete("launch", "--flavor", "m")
     assert complete("launch", "--network", "") == ["private"] and complete("launch", "--host", "") == ["lab1"]
-    assert complete("rm", "", OS_CLOUD="none") == []
+    assert complete_once("rm", "", OS_CLOUD="none") == []
     lab.run("rm", "web 1")
 
 
