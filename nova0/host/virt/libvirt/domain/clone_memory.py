@@ -24,8 +24,8 @@ ET.register_namespace("qemu", QEMU_NAMESPACE)
 
 
 def has_backend(domain: ET.Element) -> bool:
-    """Return whether the XML of a running domain selects the backend of a clone."""
-    return any(one.get("value") == _SELECTION for one in domain.iterfind(f"{_COMMAND_LINE}/{_ARGUMENT}"))
+    """Return whether the XML of a running domain, with or without namespaces, selects the backend of a clone."""
+    return any(one.get("value") == _SELECTION for one in domain.iterfind("{*}commandline/{*}arg"))
 
 
 def size_bytes(domain: ET.Element) -> int:
