@@ -100,7 +100,7 @@ def alone(file, disk):
     return f"{hashlib.sha512(disk).hexdigest()}\n"
 
 
-FORMS = dict.fromkeys(("debian", "debian-generic", "ubuntu", "almalinux", "arch"), sha512sum) | {"alpine": alone}
+FORMS = dict.fromkeys(("debian", "debian-hw", "ubuntu", "almalinux", "arch"), sha512sum) | {"alpine": alone}
 
 
 @pytest.mark.parametrize("name", distributions.DISTRIBUTIONS)
@@ -118,7 +118,7 @@ def test_a_short_name_is_fetched_verified_and_knows_who_logs_in(name, add, mirro
     ("name", "path"),
     [
         ("debian/13", "/images/cloud/trixie/latest/debian-13-genericcloud-arm64.qcow2"),
-        ("debian-generic/12", "/images/cloud/bookworm/latest/debian-12-generic-arm64.qcow2"),
+        ("debian-hw/12", "/images/cloud/bookworm/latest/debian-12-generic-arm64.qcow2"),
         ("ubuntu/24.04", "/releases/24.04/release/ubuntu-24.04-server-cloudimg-arm64.img"),
         ("rocky/9", "/pub/rocky/9/images/aarch64/Rocky-9-GenericCloud-Base.latest.aarch64.qcow2"),
         ("alpine/3.22", "/alpine/v3.22/releases/cloud/generic_alpine-3.22.1-aarch64-uefi-cloudinit-r0.qcow2"),

@@ -159,7 +159,7 @@ def test_an_image_without_drivers_for_physical_machines_is_refused_before_a_node
     for properties in (distributions.DISTRIBUTIONS["debian"].properties, debian.MACHINE_PROPERTIES):
         image = ImageRef(id="i", name="debian", size=1, sha512="", disk_format="raw", properties=properties)
         instance = an_instance(flavor=FLAVOR, image=image)
-        with pytest.raises(ImageUnusable, match=r"no drivers for physical machines.*nova0 image add debian-generic"):
+        with pytest.raises(ImageUnusable, match=r"no drivers for physical machines.*nova0 image add debian-hw"):
             driver.define(instance, disks_of(instance, driver.state_dir))
     assert (states(driver), HARDWARE["1"].disk) == (["available"], b"old data")
 

@@ -44,7 +44,7 @@ def test_the_lan_is_set_up_and_a_member_launches_a_distribution_on_it(cloud, vis
     admin.answer({"last": "192.0.2.209"})
     expect(admin.card("LAN")).to_contain_text("192.0.2.0/24")
 
-    for tile in ("Debian", "Custom", "LAN Open"):
+    for tile in ("Debian 13", "Custom", "LAN Open"):
         tab.main.get_by_role("radio", name=tile).check()
     for name, value in {"name": "web", "vcpus": "999", "ram": "700", "volumeGib": "3", "user_data": "#!é"}.items():
         tab.main.locator(f"[name={name}]").fill(value)
@@ -67,7 +67,7 @@ def test_the_lan_is_set_up_and_a_member_launches_a_distribution_on_it(cloud, vis
     tab.do("Disconnect from the LAN")
     expect(tab.card("Connect")).to_contain_text("nova0 shell web")
     tab.go("launch")
-    expect(tab.main.locator(".tile", has_text="Debian")).to_contain_text("downloaded")
+    expect(tab.main.locator(".tile", has_text="Debian").first).to_contain_text("downloaded")
     admin.do("Remove")
     expect(admin.main).to_contain_text("The LAN is not set up.")
 

@@ -107,8 +107,8 @@ DISTRIBUTIONS = {
         codes=_DEBIAN_CODES,
         properties={VIRTUAL_ONLY_PROPERTY: "true"},
     ),
-    "debian-generic": Distribution(
-        title="Debian with drivers for physical machines",
+    "debian-hw": Distribution(
+        title="Debian for hardware",
         versions=tuple(_DEBIAN_CODES),
         site="https://cloud.debian.org",
         folder="/images/cloud/{code}/latest/",

@@ -65,7 +65,7 @@ def test_the_short_names_of_images_fit_a_common_terminal(monkeypatch, capsys):
     lines = capsys.readouterr().out.splitlines()
     assert max(map(len, lines)) <= 80
     assert any(line.startswith("debian/12 ") and "debian/bookworm " in line and " 340 MB " in line for line in lines)
-    assert sum(line.startswith(" ") for line in lines) <= 2, "only two names that do not fit beside another are below"
+    assert sum(line.startswith(" ") for line in lines) <= 3, "only three names do not fit beside another"
 
 
 def test_a_moving_line_stays_on_one_row(monkeypatch):

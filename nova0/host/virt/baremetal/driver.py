@@ -97,7 +97,7 @@ class BareMetalDriver(Driver):
         if instance.image_properties.get(VIRTUAL_ONLY_PROPERTY, "").lower() == "true":
             raise ImageUnusable(
                 f"{self.host}: the image has no drivers for physical machines ({VIRTUAL_ONLY_PROPERTY}=true): "
-                "use another one, such as that of `nova0 image add debian-generic`"
+                "use another one, such as that of `nova0 image add debian-hw`"
             )
         try:
             disks.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
