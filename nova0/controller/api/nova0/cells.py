@@ -78,7 +78,8 @@ def _one(request: Request, cell: CellRow) -> dict[str, Any]:
 
 
 def _view(request: Request, cell: CellRow, servers: int) -> dict[str, Any]:
-    own, *below = (_site(request, site) for site in topology.sites_in(cell))
+    unreported = Site(path=cell.name, id=cell.cloud_id, is_up=False, is_enabled=cell.is_enabled)
+    own, *below = (_site(request, site) for site in topology.sites_in(cell) or [unreported])
     view = own | {"since": seconds_z(cell.changed_at), "sites": below}
     if request.context.is_admin:
         view |= {"url": cell.url, "error": cell.error, "servers": servers, "weight_offset": cell.weight_offset}
