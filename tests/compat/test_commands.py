@@ -39,7 +39,9 @@ def test_the_keys_of_json_output_are_compatible(cloud: Machine) -> None:
     current, record = json_keys.current(cloud), interface.read(interface.JSON_KEYS)
     broken = interface.breaks(record, current)
     assert not broken, "\n".join([interface.RESTORE_ADVICE, *broken])
-    flags = (name for name, _ in interface.read(interface.CODE) if name.endswith(" --json"))
+    flags = (
+        name for name, _ in interface.read(interface.CODE) if name.startswith("flag ") and name.endswith(" --json")
+    )
     not_run = {name.removeprefix("flag ").removesuffix(" --json") for name in flags}
     not_run -= {name.removeprefix("json ") for name in current}
     assert not not_run, "Run these commands in tests/compat/json_keys.py, then run scripts/interface."
