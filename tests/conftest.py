@@ -91,13 +91,15 @@ def _no_request_outlives_its_test():
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    # In CI, Hypothesis tries the same examples each time, because a new finding is not the fault of the change.
+    # In CI and the core, Hypothesis tries the same examples each time: a new finding is not the fault of the change.
     settings.register_profile(
-        "whole", max_examples=80, deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=in_ci()
+        "nova0",
+        max_examples={"quick": 15, "core": 30, "gate": 30}.get(config.option.tier, 80),
+        deadline=None,
+        suppress_health_check=[HealthCheck.too_slow],
+        derandomize=in_ci() or config.option.tier == "core",
     )
-    for tier, examples in (("quick", 15), ("gate", 30)):
-        settings.register_profile(tier, settings.get_profile("whole"), max_examples=examples)
-    settings.load_profile(config.option.tier if config.option.tier in ("quick", "gate") else "whole")
+    settings.load_profile("nova0")
     if config.option.store == "postgresql":
         os.environ.update(NOVA0_TEST_STORE="postgresql", NOVA0_CLOSURES_TWICE="1")
     if preloaded.DIRECTORY not in os.environ:

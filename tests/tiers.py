@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import functools
+import json
 import os
 import re
-import tomllib
 from pathlib import Path
 
 import pytest
 
-REPO = Path(__file__).parents[1]
+from tests.selection import REPO, affected, core, shards
+from tests.selection.costs import STORES, Costs, split
+
 OUTSIDE_GATE = {"full", "timing", "long"}
 # A file that has tests for an opt-in selection contains this pattern.
 SIGNS = {
@@ -32,12 +35,11 @@ USE_THE_STORE = tuple(
         "unit/store",
     )
 )
-# Files of these directories start first, because they take longest and would otherwise finish alone.
-LONGEST_FIRST = ("vm", "conformance", "ui", "upgrade", "faults", "operations", "mesh", "api")
+_core, _costs = functools.cache(core.Core.load), functools.cache(Costs.load)
 
 
 def sample(cases, gate):
-    """Return parameters of which only those in `gate` run in the gate. All of them run in the full tier."""
+    """Return parameters that are marked `full`, apart from those in `gate`."""
     cases = list(cases)
     assert not (unknown := [case for case in gate if case not in cases]), f"no such case: {unknown}"
     return [
@@ -60,12 +62,14 @@ def is_selected(marks: set[str], tier: str | None, store: str) -> bool:
     }[tier]
 
 
+def repeats_on(store: str, file: str) -> bool:
+    """Return whether the full tier runs the tests of a file on this store."""
+    return store == "sqlite" or file.startswith(USE_THE_STORE)
+
+
 def required_in_gate() -> set[str]:
     """Return the tests that kill a mutant or that guard against a known attack."""
-    mutants = (one for path in REPO.glob("tests/mutants/*.toml") for one in tomllib.loads(path.read_text()).values())
-    texts = [path.read_text() for path in (REPO / "tests/threats.md", *REPO.glob("scripts/reproduce.d/*.py"))]
-    attacks = (f"tests/{name}" for text in texts for name in re.findall(r'[`"](?:tests/)?([\w/]+\.py::[\w:]+)', text))
-    return {*attacks, *(test for mutant in mutants for test in mutant["tests"])}
+    return {*core.security_tests(), *(test for tests in affected.mutant_tests().values() for test in tests)}
 
 
 def missing_from_gate(marks: dict[str, set[str]], required: set[str]) -> list[str]:
@@ -78,19 +82,57 @@ def missing_from_gate(marks: dict[str, set[str]], required: set[str]) -> list[st
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--tier", choices=("quick", "gate", "full", "timing", "long"), help="see CONTRIBUTING.md")
+    parser.addoption("--tier", choices=("quick", "core", "gate", "full", "timing", "long"), help="see CONTRIBUTING.md")
     parser.addoption("--store", choices=("sqlite", "postgresql"), default="sqlite", help="see tests/stores.py")
+    parser.addoption("--shard", type=shards.parse, metavar="N/M", help="run only the Nth of M shards of equal cost")
+    parser.addoption("--selection", metavar="FILE", help="run only the test IDs in this JSON file")
+    parser.addoption("--save-marks", metavar="FILE", help="write the marks of all collected tests as JSON")
+
+
+@functools.cache
+def _shard(number: int, count: int) -> set[str]:
+    files = (_name(path) for path in REPO.glob("tests/**/test_*.py"))
+    cost_s = {file: shards.file_s(_costs(), file, [one for one in STORES if repeats_on(one, file)]) for file in files}
+    return set(shards.divide(cost_s, count)[number - 1])
+
+
+@functools.cache
+def _selection(path: str, store: str) -> dict[str, set[str]]:
+    """Return the selected test IDs of each file."""
+    by_file: dict[str, set[str]] = {}
+    for test in json.loads(Path(path).read_text())[store]:
+        by_file.setdefault(split(test)[0], set()).add(test)
+    return by_file
+
+
+def _may_have_tests(path: Path, option) -> bool:
+    tier, store, file = option.tier, option.store, _name(path)
+    if option.shard and file not in _shard(*option.shard):
+        return False
+    if option.selection:
+        return file in _selection(option.selection, store)
+    if tier == "core":
+        return _core().uses(store, file)
+    if tier in ("full", "timing") and not repeats_on(store, file):
+        return False
+    sign = SIGNS.get("postgresql" if store == "postgresql" and tier == "gate" else tier)
+    return not sign or bool(re.search(sign, path.read_text()))
+
+
+def _runs(test: str, marks: set[str], option) -> bool:
+    file, name = split(test)
+    if option.shard and file not in _shard(*option.shard):
+        return False
+    if option.selection:
+        return test in _selection(option.selection, option.store).get(file, ())
+    if option.tier == "core":
+        return is_selected(marks, "gate", option.store) and _core().contains(option.store, file, name)
+    return is_selected(marks, option.tier, option.store)
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Skip the import of files that have no test for a tier that tests opt in to."""
-    tier, on_postgresql = config.option.tier, config.option.store == "postgresql"
-    if tier is None or not collection_path.match("test_*.py"):
-        return None
-    if on_postgresql and tier in ("full", "timing") and not _name(collection_path).startswith(USE_THE_STORE):
-        return True
-    sign = SIGNS.get("postgresql" if on_postgresql and tier == "gate" else tier)
-    return True if sign and not re.search(sign, collection_path.read_text()) else None
+    """Skip the import of files that have no test for this run."""
+    return True if collection_path.match("test_*.py") and not _may_have_tests(collection_path, config.option) else None
 
 
 def _name(path: Path) -> str:
@@ -99,12 +141,19 @@ def _name(path: Path) -> str:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    tier, store = config.option.tier, config.option.store
-    marks = {item.nodeid: {mark.name for mark in item.iter_markers()} for item in items}
-    config.stash[MARKS] = marks
-    config.hook.pytest_deselected(items=[item for item in items if not is_selected(marks[item.nodeid], tier, store)])
-    items[:] = sorted((item for item in items if is_selected(marks[item.nodeid], tier, store)), key=_rank)
-    if tier != "long" and "long" not in config.option.markexpr:  # nobody should wait an hour for naming a directory
+    option = config.option
+    marks = config.stash[MARKS] = {item.nodeid: {mark.name for mark in item.iter_markers()} for item in items}
+    if option.save_marks:
+        Path(option.save_marks).write_text(json.dumps({test: sorted(its) for test, its in marks.items()}))
+    running = {test for test, its in marks.items() if _runs(test, its, option)}
+    selected = set().union(*_selection(option.selection, option.store).values()) if option.selection else set()
+    if missing := selected - running:  # A test whose ID varies between processes would be left out silently.
+        raise pytest.UsageError(f"these selected tests were not collected: {sorted(missing)[:10]}")
+    config.hook.pytest_deselected(items=[item for item in items if item.nodeid not in running])
+    items[:] = [item for item in items if item.nodeid in running]
+    if hasattr(config, "workerinput"):
+        _start_longest_first(items, marks, option.store)
+    if option.tier != "long" and "long" not in option.markexpr:  # nobody should wait an hour for naming a directory
         for item in items:
             if "long" in marks[item.nodeid]:
                 item.add_marker(pytest.mark.skip(reason="long: `scripts/test long` runs it"))
@@ -113,6 +162,11 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 MARKS = pytest.StashKey[dict[str, set[str]]]()
 
 
-def _rank(item: pytest.Item) -> int:
-    directory = item.nodeid.removeprefix("tests/").partition("/")[0]
-    return LONGEST_FIRST.index(directory) if directory in LONGEST_FIRST else len(LONGEST_FIRST)
+def _start_longest_first(items: list[pytest.Item], marks: dict[str, set[str]], store: str) -> None:
+    """Order the files by their recorded costs, so that no long file finishes alone."""
+    cost_s: dict[str, float] = {}
+    tests = ((*split(item.nodeid), "full" if marks[item.nodeid] & OUTSIDE_GATE else "gate") for item in items)
+    for file, name, level in dict.fromkeys(tests):
+        cost_s.setdefault(file, _costs().setup_s(store, file))
+        cost_s[file] += _costs().test_s(store, file, name, level) or 0
+    items.sort(key=lambda item: -cost_s[split(item.nodeid)[0]])

@@ -1,0 +1,103 @@
+"""Reads and writes costs.toml, which says how many seconds each test adds to a run on two CPUs."""
+
+import json
+import math
+import tomllib
+from dataclasses import dataclass, field
+
+from tests.selection import HERE
+
+FILE = HERE / "costs.toml"
+ESTIMATES = HERE / "estimates.toml"
+HEADER = """\
+# `scripts/test record` writes this file. Each test has two costs in seconds: that of its unmarked cases, and that of
+# its cases marked `full` or `timing`. `setup` is the cost of the file's shared fixtures.
+"""
+STORES = ("postgresql", "sqlite")
+LEVELS = ("gate", "full")
+CPUS, WORKERS = 2, 4
+IMPORT_S = 0.1  # Every worker imports every selected file.
+NEW_TEST_S = 0.5  # The budget reserves this much for each case of a test that has no cost.
+POSTGRESQL_FACTOR = 2.0  # This converts the cost on SQLite for a test that was not recorded on PostgreSQL.
+
+
+def seconds(cpu_s, elapsed_s):
+    """Return the cost of a measurement. A test occupies either the CPUs or, while it waits, one of the workers."""
+    return max(cpu_s / CPUS, elapsed_s / WORKERS)
+
+
+def split(test_id):
+    """Return the file of a test ID, and the name of its function without the parameters."""
+    file, _, name = test_id.partition("::")
+    return file, name.partition("[")[0]
+
+
+@dataclass
+class FileCosts:
+    setup_s: float = 0
+    tests: dict[str, list[float]] = field(default_factory=dict)  # Each list has one cost for each of LEVELS.
+
+
+class Costs:
+    def __init__(self, *texts):
+        """Parse texts in the format of costs.toml. A cost in a later text replaces that in an earlier one."""
+        self.files: dict[tuple[str, str], FileCosts] = {}
+        for text in texts:
+            for store, files in tomllib.loads(text).items():
+                for file, tests in files.items():
+                    known = self.files.setdefault((store, file), FileCosts())
+                    known.setup_s = tests.pop("setup", 0) or known.setup_s
+                    for name, new in tests.items():
+                        old = known.tests.get(name, [0, 0])
+                        known.tests[name] = [later or earlier for later, earlier in zip(new, old, strict=True)]
+
+    @classmethod
+    def load(cls):
+        return cls(*(path.read_text() for path in (ESTIMATES, FILE) if path.exists()))
+
+    def recorded(self, store, file) -> FileCosts:
+        return self.files.get((store, file), FileCosts())
+
+    def setup_s(self, store, file) -> float:
+        if store != "sqlite" and (store, file) not in self.files:
+            return IMPORT_S + POSTGRESQL_FACTOR * self.recorded("sqlite", file).setup_s
+        return IMPORT_S + self.recorded(store, file).setup_s
+
+    def test_s(self, store, file, name, level) -> float | None:
+        """Return the cost of all cases of a test at one level, or None if it has none."""
+        cost = self.recorded(store, file).tests.get(name, [0, 0])[LEVELS.index(level)]
+        if not cost and store != "sqlite":
+            cost = POSTGRESQL_FACTOR * (self.test_s("sqlite", file, name, level) or 0)
+        return cost or None
+
+    def update(self, records):
+        """Replace the costs of the tests in these records of the recorder, and keep all others."""
+        setups, cases, totals = {}, {}, {}
+        for record in records:
+            key = record["store"], record["file"]
+            setups[key] = max(setups.get(key, 0), seconds(*record["setup"]))
+            for test_id, (level, *times) in record["tests"].items():
+                case = key, test_id, level  # If several records have a case, the least disturbed one counts.
+                cases[case] = min(cases.get(case, math.inf), seconds(*times))
+        for (key, test_id, level), cost in cases.items():
+            test = key, split(test_id)[1], LEVELS.index(level)
+            totals[test] = totals.get(test, 0) + cost
+        for key, cost in setups.items():
+            self.files.setdefault(key, FileCosts()).setup_s = round(cost, 1)
+        for (key, name, level), cost in totals.items():
+            self.files[key].tests.setdefault(name, [0, 0])[level] = max(round(cost, 2), 0.01)
+
+    def keep_only(self, test_ids):
+        """Forget the tests that no longer exist."""
+        existing = {split(test_id) for test_id in test_ids}
+        for (_, file), known in self.files.items():
+            known.tests = {name: cost for name, cost in known.tests.items() if (file, name) in existing}
+
+    def text(self):
+        lines = []
+        for (store, file), known in sorted(self.files.items()):
+            if known.tests:
+                lines += ["", f'[{store}."{file}"]', *([f"setup = {known.setup_s}"] if known.setup_s else [])]
+            for name, cost in sorted(known.tests.items()):
+                lines.append(f"{name if name.isascii() and name.isidentifier() else json.dumps(name)} = {cost}")
+        return "\n".join([*lines, ""])
