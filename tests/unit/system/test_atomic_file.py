@@ -117,6 +117,9 @@ ALLOWED = {
     ("nova0/controller/failover/election.py", "Election._exit"): "a line on standard error",
     ("nova0/processes/failover/leadership.py", "FailoverProcess._or_exit"): "a line on standard error",
     ("nova0/processes/demotion.py", "step_down"): "a line on standard error",
+    ("nova0/testing/redirection.py", "openstack_redirected"): "a temporary file that lasts for one test",
+    ("nova0/host/virt/lxc/driver.py", "LxcDriver.check"): "a temporary directory for a sample configuration",
+    ("nova0/host/network/dns_relay.py", "main"): "a PID file, which is read only after this process has exited",
 }  # fmt: skip
 METHODS = {"write_bytes", "write_text"}
 OS_CALLS = {"write", "writev", "pwrite", "pwritev", "rename", "replace", "sendfile", "copy_file_range"}
