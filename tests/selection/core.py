@@ -19,10 +19,10 @@ def security_tests() -> set[str]:
 class Core:
     """Says which tests are in the core. Their cases that are marked `full`, `timing` or `long` are still left out."""
 
-    def __init__(self, entries, excluded=()):
+    def __init__(self, entries):
         """Take the entries of each store. An entry is a pattern of files, or the ID of a test without parameters."""
         self._patterns = {store: [one for one in entries[store] if "::" not in one] for store in STORES}
-        self._excluded, self._tests = list(excluded), {store: {} for store in STORES}
+        self._tests = {store: {} for store in STORES}
         for store in STORES:
             for file, name in (split(one) for one in entries[store] if "::" in one):
                 self._tests[store].setdefault(file, set()).add(name)
@@ -32,12 +32,11 @@ class Core:
     def load(cls):
         listed = tomllib.loads((HERE / "core.toml").read_text())
         listed["sqlite"] += security_tests()
-        return cls(listed, listed["excluded"])
+        return cls(listed)
 
     def _has_whole_file(self, store, file):
         if (store, file) not in self._whole:
-            is_excluded = file in self._excluded and file not in self._patterns[store]
-            self._whole[store, file] = not is_excluded and any(fnmatch(file, one) for one in self._patterns[store])
+            self._whole[store, file] = any(fnmatch(file, one) for one in self._patterns[store])
         return self._whole[store, file]
 
     def uses(self, store, file) -> bool:
@@ -59,7 +58,7 @@ class Core:
     def stale_entries(self) -> list[str]:
         """Return the entries that name no existing file or test, so that a rename cannot shrink the core."""
         files = {str(path.relative_to(REPO)) for path in REPO.glob("tests/**/test_*.py")}
-        patterns = {*self._excluded, *(one for store in STORES for one in self._patterns[store])}
+        patterns = {one for store in STORES for one in self._patterns[store]}
         stale = [one for one in patterns if not any(fnmatch(file, one) for file in files)]
         for file, names in (one for store in STORES for one in self._tests[store].items()):
             text = (REPO / file).read_text() if file in files else ""

@@ -1,4 +1,7 @@
-"""What a restore takes from the database that it replaces. tests/faults/test_restored_access.py covers the APIs."""
+"""These tests verify which data a restore keeps from the database that it replaces.
+
+tests/faults/test_restored_access.py verifies the same behaviour through the APIs.
+"""
 
 import shutil
 from contextlib import closing, contextmanager
