@@ -10,6 +10,7 @@ from nova0.rpcapi.compute import ComputeAPI
 
 LOOK_S = 0.5  # between two looks at all members
 _ALIVE = (Status.UP, Status.SUSPECT)
+GONE = (Status.DOWN, Status.LEFT, Status.INCOMPATIBLE)
 _BEST_FIRST = (*_ALIVE, Status.UNKNOWN, Status.INCOMPATIBLE, Status.DOWN, Status.LEFT)
 
 
@@ -77,7 +78,7 @@ class HostLiveness:
         """Known to be down or gone; False while nothing is known."""
         if host in self.alive():  # asked for each call that fails: no look at thousands of members for one
             return False
-        return self.status_of(host).status in (Status.DOWN, Status.LEFT, Status.INCOMPATIBLE)
+        return self.status_of(host).status in GONE
 
     def _changed(self, member: Member, before: Status) -> None:
         self.changes += 1

@@ -17,11 +17,10 @@ from msgspec import structs
 
 from nova0.config import CONF
 from nova0.controller.db.base_table import new_id
-from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.operation_tables import LeaseRow
 from nova0.controller.db.sql import leases
 from nova0.controller.db.store import Store, Topic
-from nova0.controller.hosts.liveness import HostLiveness
+from nova0.controller.hosts.liveness import GONE, HostLiveness
 from nova0.controller.scheduler import options  # noqa: F401  (declares what is read here)
 from nova0.controller.scheduler.driver import SchedulerContext, dispatch
 from nova0.controller.scheduler.hosts import compatibility
@@ -34,6 +33,7 @@ from nova0.objects.errors import NotSupported, NoValidHost
 from nova0.objects.instance import GuestSpec
 from nova0.trace import spans
 
+FIRST_REPORT_TIMEOUT_S = 30.0  # A request that finds no host waits this long for a new host to report its capacity.
 ALTERNATES = 2  # hosts named besides the best one, for the tries that may follow
 LEASE = "placement"
 LEASE_S = 0.1  # a scheduler counts as busy for this long after its last claim
@@ -57,6 +57,7 @@ class Scheduler:
         self.driver = policy(chosen.scheduler_driver, SchedulerContext(self.host_states))
         for_volumes([])  # a name that does not load is told now, not with the first volume
         self._started = time.monotonic()
+        self._unreported_since: dict[str, float] = {}
         self._turn: str | None = None
         self._asking = RLock()
         store.subscribe(Topic.HOSTS, self.stale)
@@ -91,12 +92,21 @@ class Scheduler:
                 self._turn = None
 
     def still_gathering(self) -> bool:
-        """True shortly after our own start, while a host in the store has sent no heartbeat yet."""
-        if time.monotonic() - self._started > CONF.scheduler.gathering_s:
-            return False
-        known = self._store.read(lambda: {row.host for row in HostRow.select(HostRow.host)})
-        seen = {status.host for status in self._liveness.all() if status.status != "unknown"}
-        return not known or bool(known - seen)
+        """Return whether the selection that has just failed lacked a host that is expected soon.
+
+        Such a host has connected but not reported its capacity, or has sent no heartbeat since the controller's recent
+        start. The answer uses the hosts as that selection saw them, because one may have arrived in the meantime.
+        """
+        now, seen = time.monotonic(), self.host_states.last_seen_alive()
+        unreported = self._liveness.alive() - seen.keys()
+        self._unreported_since = {host: self._unreported_since.get(host, now) for host in unreported}
+        is_expected = any(now - since < FIRST_REPORT_TIMEOUT_S for since in self._unreported_since.values())
+        if not is_expected and now - self._started <= CONF.scheduler.gathering_s:
+            down = {one.host for one in self._liveness.all() if one.status in GONE}
+            is_expected = not seen or any(not is_alive and host not in down for host, is_alive in seen.items())
+        if is_expected:
+            self.views()  # A custom driver may never read the hosts.
+        return is_expected
 
     @spans.recorded("scheduler")
     def select(self, request: Request, method: str = "run_instance") -> list[str]:

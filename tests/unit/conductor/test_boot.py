@@ -13,9 +13,10 @@ from nova0.controller.conductor.execution import Execution
 from nova0.controller.db.compute_tables import ActionEventRow, ActionRow, ClaimRow, FaultRow, HostRow
 from nova0.controller.errors import Conflict
 from nova0.controller.network import facade
-from nova0.objects.errors import ControllerUnavailable, DriverError, ImageUnusable, NoSpace
+from nova0.objects.errors import ControllerUnavailable, DriverError, ImageUnusable, NoSpace, NoValidHost
 from nova0.objects.flavor import Flavor
 from nova0.objects.states import PowerState, VmState
+from tests.unit.conductor.conftest import ScriptedHost
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.postgresql, pytest.mark.quick]
@@ -202,3 +203,38 @@ def test_a_host_that_found_our_store_away_is_asked_again_but_not_for_ever(cloud,
 
     cloud.host("lab1").script["prepare"] = prepare
     assert cloud.settled(cloud.boot()).vm_state == ends
+
+
+def after_a_failed_selection(cloud, monkeypatch, action):
+    """Run an action when the scheduler has found no host for the first time, before the boot learns of that."""
+    scheduler, actions = cloud.controller.scheduler, [action]
+    select_many = scheduler.select_many
+
+    def selecting(*args):
+        try:
+            return select_many(*args)
+        except NoValidHost:
+            if actions:
+                actions.pop()()
+            raise
+
+    monkeypatch.setattr(scheduler, "select_many", selecting)
+
+
+def test_a_boot_uses_the_first_host_if_it_arrives_during_the_selection(cloud, monkeypatch):
+    after_a_failed_selection(cloud, monkeypatch, lambda: cloud.host("lab1"))
+    assert cloud.settled(cloud.boot()).host == "lab1"
+
+
+def test_a_boot_waits_for_the_first_report_of_a_connected_host(cloud, monkeypatch):
+    cloud.controller.scheduler._started -= 3600
+    host, gathering = ScriptedHost(cloud.net, "lab1"), cloud.controller.scheduler.still_gathering
+    monkeypatch.setattr(cloud.controller.scheduler, "still_gathering", lambda: (gathering(), host.join())[0])
+    assert cloud.settled(cloud.boot()).host == "lab1"
+
+
+def test_a_host_that_never_reports_does_not_hold_up_a_boot_for_ever(cloud, monkeypatch):
+    monkeypatch.setattr("nova0.controller.scheduler.scheduler.FIRST_REPORT_TIMEOUT_S", 0.1)
+    cloud.controller.scheduler._started -= 3600
+    ScriptedHost(cloud.net, "lab1")
+    assert "No valid host" in fault(cloud, cloud.settled(cloud.boot()).uuid).message

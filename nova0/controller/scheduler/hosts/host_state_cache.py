@@ -138,6 +138,10 @@ class HostStateCache:
         self._sync()
         return list(self._views.values())
 
+    def last_seen_alive(self) -> dict[str, bool]:
+        """Return whether each host was alive when the views were last used, without reading anything."""
+        return {host: view.alive for host, view in self._views.items()}
+
     def knows(self, host: str) -> bool:
         """Whether there is such a host; also for who never looked at them."""
         if host not in self._views:
