@@ -24,7 +24,7 @@ from nova0.cli.servers import built_images, host_view, login_key, servers, short
 from nova0.controller.compute.expiry.times import EXPIRES_AT
 from nova0.deprecation import wants_release_0_1
 from nova0.disk_image.layout import ROOT_TAR
-from nova0.objects.capabilities import CONTAINER
+from nova0.objects.capabilities import CONTAINER, vm_mode
 from nova0.objects.instant import SERVER_PROPERTY, SPARE
 
 STAGE_OF_TASK = {
@@ -258,6 +258,8 @@ def choose_flavor(flavors: list[dict[str, Any]], image: dict[str, Any], wanted: 
         and flavor["disk"] >= (image.get("min_disk") or 0)
         and (flavor.get("os-flavor-access:is_public", True) or not flavor.get("id", "").startswith(sizes.CUSTOM_PREFIX))
     ]
+    if vm_mode(image) == CONTAINER:  # A container can have only a root disk.
+        fitting = [one for one in fitting if not one.get("swap") and not one.get("OS-FLV-EXT-DATA:ephemeral")]
     if image.get("disk_format") == "iso":
         roomy = [flavor for flavor in fitting if flavor["ram"] >= INSTALLER_MB and flavor["disk"] >= INSTALLER_GB]
         fitting = roomy or [flavor for flavor in fitting if flavor["disk"]]

@@ -144,3 +144,11 @@ def test_a_distribution_gets_enough_memory_and_a_disk_to_grow_into():
     assert launching.choose_flavor(flavors, debian, None)["name"] == "small"
     assert launching.choose_flavor(flavors, debian | {"size": 1 << 20}, None)["name"] == "nano"
     assert launching.choose_flavor(flavors[:2], debian | {"min_ram": 256}, None)["name"] == "tiny"
+
+
+@pytest.mark.parametrize("disk", [{"swap": 16}, {"OS-FLV-EXT-DATA:ephemeral": 1}])
+def test_a_container_does_not_default_to_a_flavor_with_more_disks(disk):
+    plain = {"id": "1", "name": "plain", "vcpus": 1, "ram": 128, "disk": 1, "swap": "", "OS-FLV-EXT-DATA:ephemeral": 0}
+    flavors, image = [plain, plain | {"name": "disks", "ram": 64} | disk], {"name": "tiny"}
+    assert launching.choose_flavor(flavors, image, None)["name"] == "disks"
+    assert launching.choose_flavor(flavors, image | {"hw_vm_mode": "exe"}, None)["name"] == "plain"

@@ -33,7 +33,8 @@ export async function readChoices(imageId) {
 
 export const isIso = (image) => image?.disk_format === "iso";
 export const minDisk = (image) => Math.max(image.min_disk, isIso(image) ? 1 : Math.ceil((image.virtual_size ?? 0) / 1024 ** 3));
-export const fits = (flavor, image, onVolume) => flavor.ram >= image.min_ram && (flavor.disk >= minDisk(image) || (!isIso(image) && (onVolume || !flavor.disk)));
+const canHaveItsDisks = (flavor, image) => image.hw_vm_mode !== "exe" || !(flavor.swap || flavor["OS-FLV-EXT-DATA:ephemeral"]); // A container has only a root disk.
+export const fits = (flavor, image, onVolume) => flavor.ram >= image.min_ram && canHaveItsDisks(flavor, image) && (flavor.disk >= minDisk(image) || (!isIso(image) && (onVolume || !flavor.disk)));
 
 function freeName(text, servers) {
   const stem = text.toLowerCase().match(/[a-z0-9]+/)?.[0] ?? "server";
