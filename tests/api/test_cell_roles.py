@@ -1,19 +1,23 @@
 """A cell's region refuses the same roles as the parent's own APIs."""
 
 import re
+from functools import partial
 
 import pytest
 from cell_tree import ok, tree_of
 
 from nova0.config import CONF
 from nova0.controller.api.application import add_shared, mounted_apis
+from nova0.controller.cells.tables import CellCopyRow
+from nova0.controller.db.network_tables import SecurityGroupRow
+from tests.waiting import wait_until
 
 NOWHERE = "11111111-2222-4333-8444-555555555555"
 
 
 @pytest.fixture(scope="module")
 def tree(tmp_path_factory):
-    with tree_of(tmp_path_factory.mktemp("roles"), east="top") as made:
+    with tree_of(tmp_path_factory.mktemp("roles"), east="top", far="east") as made:
         yield made
 
 
@@ -52,6 +56,21 @@ def test_a_reader_does_not_create_a_network_in_a_cell(tree):
         assert reader(method, f"{root}/auto-allocated-topology/{reader.project_id}{suffix}").status_code == 403
     assert ok(reader.get(f"{root}/networks"))["networks"] == []
     assert reader.get(f"{root}/unknown").status_code == 404
+
+
+def test_only_a_member_creates_the_default_security_group_in_cells(tree):
+    def groups():
+        rows = partial(SecurityGroupRow.where, "project_id = ?", reader.project_id)
+        return [[row.id for row in cloud.store.read(rows)] for cloud in tree.clouds.values()]
+
+    unconfirmed = partial(CellCopyRow.where, "version = ''")
+    reader = tree.top.new_user("auditor", "untouched", "reader")
+    path = "/cells/east/cells/far/network/v2.0/security-groups"
+    assert ok(reader.get(path))["security_groups"] == []
+    assert groups() == [[], [], []]
+    wait_until(lambda: not any(cloud.store.read(unconfirmed) for cloud in tree.clouds.values()))
+    [default] = ok(tree.top.new_user("worker", "untouched", "member").get(path))["security_groups"]
+    assert groups() == [[default["id"]]] * 3
 
 
 def test_the_parents_policy_file_applies_in_a_cell(tree, tmp_path, request):

@@ -20,6 +20,7 @@ from nova0.controller.api.versions import network as network_versions
 from nova0.controller.api.versions import volume as volume_versions
 from nova0.controller.caller import Caller
 from nova0.controller.cells import paths, topology
+from nova0.controller.cells.child.access import is_parent
 from nova0.controller.cells.parent import actions, copies
 from nova0.controller.cells.parent.client import Actor, CellUnreachable, Link
 from nova0.controller.context import RequestContext
@@ -82,7 +83,8 @@ def _answer(services: Services, found: re.Match[str], environ: dict[str, Any]) -
         raise CellUnreachable(path)
     link = Link.to(paths.first(path), services.store, services.state_dir)
     actor = Actor(caller.project_id, context.user_id, context.request_id)
-    copies.ensure_project(link, services.store, actor.project_id)
+    creates_default = "member" in context.roles and not is_parent(identity)  # Only the top cloud knows the user's role.
+    copies.ensure_project(link, services.store, actor.project_id, creates_default=creates_default)
     _copy_references(caller, link, actor, document)
     target = quote(found[0].removeprefix(f"/cells/{link.name}").encode("latin-1")) + (f"?{query}" if query else "")
     headers = {name: environ[key] for key, name in _FORWARDED_HEADERS.items() if key in environ}

@@ -53,10 +53,11 @@ def send(
     security_groups: Iterable[str] = (),
     flavor: Flavor | None = None,
     keypair: tuple[str, Keypair] | None = None,
+    creates_default: bool = True,
 ) -> None:
     """Give a cell a project and these resources. The groups are names or IDs, and unknown ones are left out.
 
-    `keypair` is the ID of a user and that user's key.
+    `keypair` is the ID of a user and that user's key. `creates_default` creates a missing default security group.
     """
     named = list(security_groups)
 
@@ -64,7 +65,8 @@ def send(
         project = ProjectRow.one("id", project_id)
         if project is None:
             raise BadRequest(f"Project {project_id} no longer exists.")
-        groups.default_group(project_id)
+        if creates_default:
+            groups.default_group(project_id)
         rows = SecurityGroupRow.where("project_id = ?", project_id)
         wanted = [row.id for row in rows if row.name == groups.DEFAULT or row.name in named or row.id in named]
         message = _describe(project, wanted)
@@ -78,11 +80,19 @@ def send(
     link.call("PUT", f"{UPLINK}/project", message, NoneType)
 
 
-def ensure_project(link: Link, store: Store, project_id: str) -> None:
-    """Give a cell a project, unless the cell has confirmed that it has it."""
-    condition = "cell = ? AND kind = 'project' AND id = ? AND version != ''"
-    if not store.read(lambda: CellCopyRow.where(condition, link.name, project_id)):
-        send(link, store, project_id)
+def ensure_project(link: Link, store: Store, project_id: str, *, creates_default: bool) -> None:
+    """Give a cell a project and its default security group, unless the cell has confirmed that it has them."""
+
+    def is_confirmed() -> bool:
+        default = SecurityGroupRow.where("project_id = ? AND name = ?", project_id, groups.DEFAULT)
+        if creates_default and not default:
+            return False
+        wanted = [(PROJECT, project_id), *((GROUP, row.id) for row in default)]
+        condition = "cell = ? AND kind = ? AND id = ? AND version != ''"
+        return all(CellCopyRow.where(condition, link.name, kind, id) for kind, id in wanted)
+
+    if not store.read(is_confirmed):
+        send(link, store, project_id, creates_default=creates_default)
 
 
 def record(cell: str, kind: str, id: str, project_id: str) -> None:

@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 
 from nova0.controller import errors
 from nova0.controller.caller import Caller, service_call
+from nova0.controller.cells.child.access import is_parent
 from nova0.controller.compute import instances
 from nova0.controller.db.base_table import now
 from nova0.controller.db.network_tables import SecurityGroupRow, SecurityGroupRuleRow
@@ -41,7 +42,7 @@ def visible(caller: Caller) -> Any:
 @service_call("network GET /security-groups", needs="reader", resource="security_group")
 def ensure_defaults(caller: Caller, *project_ids: str) -> None:
     """Create the missing default groups of a member's project, and of the given projects that the member can see."""
-    if "member" not in caller.context.roles:
+    if "member" not in caller.context.roles or is_parent(caller.identity):  # A parent cloud sends its own group.
         return
     asked = {caller.context.project_id, *project_ids}
     wanted = [project_id for project_id in asked if project_id and caller.context.can_see(project_id)]
