@@ -13,6 +13,7 @@ from tests.operations.recovery import accept, client, differences, snapshot
 from tests.operations.test_boot_from_volume import backed
 from tests.operations.test_server_volumes import attach
 from tests.operations.test_volume_migration import act, migrated, one_place
+from tests.operations.test_warm_pool import INSTANT, add_spare
 from tests.operations.world import HOSTS, World
 
 
@@ -135,6 +136,20 @@ def test_the_store_follows_what_happened_to_a_server(world, option, before, afte
     assert shown() == expected
     reconnect(world)
     assert differences(world) == {} and shown() == expected
+
+
+@pytest.mark.parametrize("status", ["ACTIVE", "SHUTOFF"])
+def test_a_spare_that_was_taken_after_the_backup_does_not_return_to_the_pool(world, status):
+    spare = add_spare(world)
+    restore = snapshot(world)
+    assert world.boot(name="web", metadata=INSTANT) == spare
+    if status == "SHUTOFF":
+        world.do(spare, "os-stop")
+    restore()
+    found = accept(world)[spare]
+    assert found.applied and "lock" in found.lost
+    assert [world.show(spare)[key] for key in ("name", "status", "metadata")] == ["web", status, INSTANT]
+    assert spare not in differences(world)
 
 
 def test_new_and_grown_volumes_are_found_and_an_attached_one_needs_no_adoption(world):

@@ -15,6 +15,7 @@ from typing import Any
 
 import msgspec
 
+from nova0.controller.compute.warm_pool import is_spare
 from nova0.controller.db.compute_tables import BackupPlanRow, InstanceRow, ServerGroupRow
 from nova0.controller.db.network_tables import PortRow
 from nova0.controller.db.sql.connection import Connection
@@ -68,13 +69,17 @@ class Details(msgspec.Struct, kw_only=True):
 
 
 def collect(replaced: Connection) -> dict[str, Details]:
-    """Describe the servers and volumes that `replaced` has, and that the database of this transaction lacks."""
-    known = {row.uuid for row in InstanceRow.where("deleted_at IS NULL", names=("uuid",))}
+    """Describe the servers and volumes that `replaced` has, and that the database of this transaction lacks.
+
+    This includes a server that is only a spare in that database."""
+    rows = InstanceRow.where("deleted_at IS NULL", names=("uuid", "launched_at", "metadata"))
+    known, spares = {row.uuid for row in rows}, {row.uuid for row in rows if is_spare(row)}
     known |= {row.id for row in VolumeRow.where("TRUE", names=("id",))}
     groups = {row.uuid for row in ServerGroupRow.where("TRUE", names=("uuid",))}
     with replaced.bound():
         records = _records_by_resource()
-        servers = [row for row in InstanceRow.where("deleted_at IS NULL AND cell IS NULL") if row.uuid not in known]
+        rows = InstanceRow.where("deleted_at IS NULL AND cell IS NULL")
+        servers = [row for row in rows if row.uuid not in known or (row.uuid in spares and not is_spare(row))]
         volumes = [row for row in VolumeRow.where("TRUE") if row.id not in known]
         found = {row.uuid: _of_server(row, records, groups) for row in servers}
         return found | {row.id: _of_volume(row, records) for row in volumes}

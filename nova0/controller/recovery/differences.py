@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
+from nova0.controller.compute import warm_pool
 from nova0.controller.db.compute_tables import InstanceRow, PastInstanceRow
 from nova0.controller.hosts import deferred_calls, migrations
 from nova0.controller.network import facade as networks
@@ -14,6 +15,7 @@ from nova0.controller.recovery import adoption, server_rows, volume_rows
 from nova0.controller.recovery.inventory import Inventory
 from nova0.controller.volume import attachments
 from nova0.controller.volume.tables import VolumeRow
+from nova0.objects import instant
 from nova0.objects.fields import STRIDE
 from nova0.objects.recovery import Difference, ServerCopy, VolumeCopy
 from nova0.objects.states import PowerState, VmState
@@ -49,6 +51,10 @@ def of_server(inventory: Inventory, uuid: str, choose: Collection[str]) -> Findi
 
     def finding(state: Any, detail: str, host: str | None = None) -> Finding:
         shown = Difference(kind="server", id=uuid, name=row.name, state=state, detail=detail, copies=[*names.values()])
+        if host and _is_taken_spare(row, copies[host]):
+            details = inventory.details(uuid, row.project_id)
+            shown.lost = details.lost if details else adoption.UNKNOWN["server"]
+            return Finding(shown, partial(server_rows.adopt, uuid, host, copies, details))
         return Finding(shown, partial(server_rows.follow, uuid, host, copies) if host else None)
 
     if inventory.is_busy(uuid):
@@ -59,6 +65,8 @@ def of_server(inventory: Inventory, uuid: str, choose: Collection[str]) -> Findi
     newest = _newest(copies)
     lead = _replacements(copies[newest].guest.generation) - _replacements(row.generation)
     if list(copies) == [row.host]:
+        if _is_taken_spare(row, copies[newest]):
+            return finding("changed", "is no longer a spare", newest)
         is_current = lead >= 0 if newest in inventory.ahead else lead > 0
         changes = _changes(row, copies[newest]) if is_current else []
         return finding("changed", f"differs in its {', '.join(changes)}", newest) if changes else None
@@ -88,6 +96,11 @@ def _new_server(inventory: Inventory, uuid: str, copies: dict[str, ServerCopy]) 
         lost=details.lost if details else adoption.UNKNOWN["server"],
     )
     return Finding(shown, partial(server_rows.adopt, uuid, host, copies, details), is_optional=True)
+
+
+def _is_taken_spare(row: InstanceRow, copy: ServerCopy) -> bool:
+    """Return whether a request has taken a spare since the backup. Its disk then has a user's data."""
+    return warm_pool.is_spare(row) and copy.instance is not None and not instant.is_spare(copy.instance.metadata)
 
 
 def _replacements(generation: int) -> int:

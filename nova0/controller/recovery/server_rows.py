@@ -60,6 +60,8 @@ def create(saved: SavedServer) -> None:
     columns: dict[str, Any] = {
         "name": instance.name,
         "hostname": instance.hostname,
+        "user_id": instance.user_id,
+        "reservation_id": instance.reservation_id,
         "metadata": instance.metadata,
         "tags": saved.tags,
         "user_data": instance.user_data,
@@ -77,8 +79,6 @@ def create(saved: SavedServer) -> None:
         uuid=instance.uuid,
         generation=max(instance.generation, past.generation if past else 0),
         project_id=instance.project_id,
-        user_id=instance.user_id,
-        reservation_id=instance.reservation_id,
         created_at=instance.created_at,
         launched_at=instance.created_at,
         spec=spec,
