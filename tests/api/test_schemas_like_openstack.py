@@ -4,7 +4,18 @@ import uuid
 
 import pytest
 from identity_requests import V3, ask_token, by_password, make, member
-from network_requests import V2, host_view, make_external, make_inside, make_network, make_port, make_subnet, refused
+from network_requests import (
+    V2,
+    host_view,
+    make_external,
+    make_floating,
+    make_inside,
+    make_network,
+    make_port,
+    make_router,
+    make_subnet,
+    refused,
+)
 from served import PASSWORD
 from volume_requests import V
 from volume_requests import make as make_volume
@@ -35,6 +46,8 @@ def result(answer):
         (f"{V2}/security-groups", "security_group", {"name": ""}, {"name": ""}),
         (f"{V2}/networks", "network", {"qinq": False}, {}),
         (f"{V2}/routers", "router", {"enable_default_route_bfd": False, "enable_default_route_ecmp": False}, {}),
+        (f"{V}/types", "volume_type", {"name": "f", "os-volume-type-access:is_public": "f"}, {"is_public": False}),
+        (f"{V}/types", "volume_type", {"name": "y", "os-volume-type-access:is_public": "y"}, {"is_public": True}),
     ],
 )
 def test_create(cloud, path, kind, sent, shown):
@@ -191,3 +204,103 @@ def test_image_requests_ignore_unknown_keys(cloud):
     assert http.post(f"{path}/members", {"member": cloud.admin.project_id} | unknown).status_code == 200
     answer = cloud.admin.put(f"{path}/members/{cloud.admin.project_id}", {"status": "accepted"} | unknown)
     assert answer.status_code == 200
+
+
+@pytest.fixture(scope="module")
+def parents(cloud):
+    """Return the paths and the required attributes of the network resources that need another resource."""
+    network, _ = make_inside(cloud.admin, "10.36.0.0/24")
+    group = result(cloud.admin.post(f"{V2}/security-groups", {"security_group": {}}))
+    return {
+        "port": (f"{V2}/ports", {"network_id": network["id"]}),
+        "security_group_rule": (
+            f"{V2}/security-group-rules",
+            {"security_group_id": group["id"], "direction": "ingress"},
+        ),
+    }
+
+
+@pytest.mark.parametrize(
+    ("kind", "sent", "shown"),
+    [
+        ("port", {"tags": ["red", "blue"]}, {"tags": ["blue", "red"]}),
+        ("port", {"tags": []}, {"tags": []}),
+        ("security_group_rule", {"ethertype": "IPV6"}, {"ethertype": "IPv6"}),
+        ("security_group_rule", {"protocol": "ip"}, {"protocol": None}),
+    ],
+)
+def test_create_in_another_network_resource(cloud, parents, kind, sent, shown):
+    path, required = parents[kind]
+    created = result(cloud.admin.post(path, {kind: required | sent}))
+    assert shown.items() <= created.items()
+    assert shown.items() <= result(cloud.admin.get(f"{path}/{created['id']}")).items()
+
+
+def test_a_gateway_and_a_floating_ip_agree_with_their_extensions(cloud):
+    outside = make_external(cloud.admin, "198.51.100.0/25")
+    router = make_router(cloud.admin, external_gateway_info={"network_id": outside["id"], "enable_snat": 0})
+    assert router["external_gateway_info"]["enable_snat"] is False
+    assert {"dns_name": "", "dns_domain": ""}.items() <= make_floating(cloud.admin, outside).items()
+
+
+def test_unknown_keys_of_compute_security_groups_are_ignored(cloud):
+    http, unknown = cloud.demo, {"tenant_id": "other", "stateful": False}
+    group = result(http.post("/v2.1/os-security-groups", {"security_group": {"name": "old"} | unknown}))
+    path = f"/v2.1/os-security-groups/{group['id']}"
+    assert result(http.put(path, {"security_group": group | {"name": "new"} | unknown}))["name"] == "new"
+    shown = result(http.get(f"{V2}/security-groups/{group['id']}"))
+    assert (shown["tenant_id"], shown["stateful"]) == (http.project_id, True)
+
+
+def test_an_encryption_type_can_be_sent_back_as_it_was_shown(cloud):
+    path = f"{V}/types/{result(cloud.admin.post(f'{V}/types', {'volume_type': {'name': 'again'}}))['id']}/encryption"
+    assert cloud.admin.post(path, {"encryption": {"provider": "luks", "control_location": "front-end", "a": 1}}).ok
+    shown = cloud.admin.get(path).json()
+    assert cloud.admin.put(f"{path}/provider", {"encryption": shown | {"key_size": 256, "encryption_id": "other"}}).ok
+    assert {"key_size": 256, "encryption_id": shown["encryption_id"]}.items() <= cloud.admin.get(path).json().items()
+
+
+def test_an_access_rule_can_be_sent_back_as_it_was_shown(cloud):
+    path, call = f"{V3}/users/{cloud.demo.user_id}", {"service": "compute", "method": "GET", "path": "/v2.1/servers"}
+
+    def create(name, rule):
+        body = {"application_credential": {"name": name, "access_rules": [rule]}}
+        return result(cloud.demo.post(f"{path}/application_credentials", body))["access_rules"]
+
+    first = create("first", call | {"unknown": "value"})
+    assert create("second", result(cloud.demo.get(f"{path}/access_rules/{first[0]['id']}"))) == first
+
+
+@pytest.mark.parametrize(
+    ("api", "aliases"),
+    [
+        (V2, "aap-reject-multicast agent_sort_key floating-ip-port-forwarding-detail l3-port-ip-change-not-allowed"),
+        (V2, "port-mac-address-regenerate port-security-groups-filtering tag-ports-during-bulk-creation"),
+        (V2, "security-groups-normalized-cidr security-groups-rules-belongs-to-default-sg"),
+        ("/v2.1", "os-attach-interfaces os-block-device-mapping-v2-boot os-floating-ips os-shelve os-volumes"),
+        (V, "os-vol-mig-status-attr"),
+    ],
+)
+def test_implemented_extensions_are_listed(cloud, api, aliases):
+    assert set(aliases.split()) <= {one["alias"] for one in result(cloud.demo.get(f"{api}/extensions"))}
+
+
+def test_every_view_of_a_rule_tells_whether_its_group_is_the_default(cloud):
+    http, path = cloud.stranger, f"{V2}/security-group-rules"
+    [default] = result(http.get(f"{V2}/security-groups?name=default"))
+    other = result(http.post(f"{V2}/security-groups", {"security_group": {"name": "other"}}))
+    for group in (default, other):
+        sent = {"security_group_id": group["id"], "direction": "ingress", "protocol": "udp"}
+        created = result(http.post(path, {"security_group_rule": sent}))
+        views = [created, result(http.get(f"{path}/{created['id']}")), *group["security_group_rules"]]
+        views += result(http.get(f"{path}?security_group_id={group['id']}"))
+        assert {one["belongs_to_default_sg"] for one in views} == {group is default}
+
+
+@pytest.mark.parametrize("key", ["tenant", "project"])
+def test_the_quota_extension_names_the_project_of_the_caller(cloud, key):
+    assert cloud.demo.get(f"{V2}/quotas/{key}").json() == {key: {f"{key}_id": cloud.demo.project_id}}
+
+
+def test_an_update_of_a_port_binding_is_refused_by_name(cloud):
+    refused(cloud.admin.put(f"{V2}/ports/{uuid.uuid4()}/bindings/lab1", {"binding": {}}), 404, "updating port bindings")

@@ -40,6 +40,7 @@ _CALLS = {  # service -> the beginning of a path, "*" for any one part of it -> 
         "metering": "metering",
         "ndp_proxies": "NDP proxies",
         "network_segment_ranges": "multi-segment networks",
+        "ports/*/bindings/*": "updating port bindings",
         "qos/alias_bandwidth_limit_rules": "QoS rule aliases",
         "qos/policies/*/dscp_marking_rules": "QoS DSCP marking rules",
         "qos/policies/*/minimum_bandwidth_rules": "QoS minimum bandwidth rules",

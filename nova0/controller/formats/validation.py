@@ -77,6 +77,11 @@ def missing(what: str, *there_is: Any) -> dict[str, Any]:
     return {"enum": [*there_is, None], "missing": what, **kind}
 
 
+def known(given: dict[str, Any], fields: dict[str, Any]) -> dict[str, Any]:
+    """Return `given` without the keys that are not in `fields`. A schema with `extra` does not check their values."""
+    return {key: value for key, value in given.items() if key in fields}
+
+
 def truth(value: Any) -> bool:
     """A BOOLEAN value as bool."""
     return value if isinstance(value, bool) else str(value).lower() in ("true", "1", "on", "yes", "t", "y")

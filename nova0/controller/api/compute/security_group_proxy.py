@@ -73,12 +73,13 @@ def show(request: Request, id: str) -> dict[str, Any]:
     _GROUPS,
     needs="member",
     until=_LAST,
-    body=v.wrapped("security_group", _GROUP, ["name"]),
+    body=v.wrapped("security_group", _GROUP, ["name"], extra=True),
     returns={"security_group": object},
 )
 def create(request: Request) -> dict[str, Any]:
+    spec = security_groups.SecurityGroupSpec(**v.known(request.body["security_group"], _GROUP))
     with compute_statuses():
-        [group] = security_groups.create(request, security_groups.SecurityGroupSpec(**request.body["security_group"]))
+        [group] = security_groups.create(request, spec)
     return _shown(request, group.row.id)
 
 
@@ -87,11 +88,11 @@ def create(request: Request) -> dict[str, Any]:
     f"{_GROUPS}/<id>",
     needs="member",
     until=_LAST,
-    body=v.wrapped("security_group", _GROUP),
+    body=v.wrapped("security_group", _GROUP, extra=True),
     returns={"security_group": object},
 )
 def update(request: Request, id: str) -> dict[str, Any]:
-    changes = security_groups.SecurityGroupChanges(**request.body["security_group"])
+    changes = security_groups.SecurityGroupChanges(**v.known(request.body["security_group"], _GROUP))
     with compute_statuses():
         security_groups.update(request, id, changes, precondition=if_match.of(request))
     return _shown(request, id)

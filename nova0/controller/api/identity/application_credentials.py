@@ -18,6 +18,7 @@ _CALL = {
     "method": {"enum": ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"]},
     "path": {"type": "string", "maxLength": 225, "pattern": "/[!-~]*"},
 }
+_RULE = _CALL | {"id": v.TEXT}
 _CREATE = v.wrapped(
     "application_credential",
     {
@@ -28,7 +29,7 @@ _CREATE = v.wrapped(
         "roles": ROLES | {"type": ["array", "null"]},
         "system": v.missing("application credentials for the system scope", ""),
         "unrestricted": {"type": ["boolean", "null"]},
-        "access_rules": {"type": ["array", "null"], "maxItems": 32, "items": v.obj(_CALL | {"id": v.TEXT})},
+        "access_rules": {"type": ["array", "null"], "maxItems": 32, "items": v.obj(_RULE, extra=True)},
         "project_id": v.TEXT,
     },
     ["name"],
@@ -99,6 +100,8 @@ def show(request: Request, user_id: str, id: str) -> dict[str, Any]:
 )
 def create(request: Request, user_id: str) -> dict[str, Any]:
     fields = {key: value for key, value in request.body["application_credential"].items() if key != "system"}
+    if rules := fields.get("access_rules"):
+        fields["access_rules"] = [v.known(rule, _RULE) for rule in rules]
     row, secret = service.create(request, user_id, service.NewCredential(**fields))
     return {"application_credential": view(request, row) | {"secret": secret}}
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.formats import validation as v
@@ -30,15 +28,10 @@ _IMPORT = v.obj(
 )
 
 
-def _known(given: dict[str, Any], schema: dict[str, Any]) -> dict[str, Any]:
-    """Drop the unknown keys, so that the task does not store unchecked values."""
-    return {key: value for key, value in given.items() if key in schema["properties"]}
-
-
 @route("POST", "/images/<image_id>/import", needs="member", success=202, body=_IMPORT, returns=None)
 def start(request: Request, image_id: str) -> Answer:
-    body = _known(request.body, _IMPORT)
-    body["method"] = _known(body["method"], _IMPORT["properties"]["method"])
+    body = v.known(request.body, _IMPORT["properties"])
+    body["method"] = v.known(body["method"], _IMPORT["properties"]["method"]["properties"])
     service.start(
         request,
         image_id,

@@ -15,7 +15,13 @@ from nova0.controller.formats import validation as v
 from nova0.controller.network.service import agents as service
 
 RESOURCE = Resource(
-    name="agent", path="agents", title="Agent", extensions={"agent": ("agent", "The network agents of hosts.")}
+    name="agent",
+    path="agents",
+    title="Agent",
+    extensions={
+        "agent": ("agent", "The network agents of hosts."),
+        "agent_sort_key": ("Agent sort keys", "Lists of agents can be sorted."),
+    },
 )
 _UPDATE = v.obj({"description": v.or_null(v.TEXT), "admin_state_up": TRUTH})
 _QUERY = listing.query("host", "agent_type", "binary", "topic", "alive", "admin_state_up", "availability_zone")

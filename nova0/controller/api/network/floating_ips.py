@@ -22,6 +22,7 @@ RESOURCE = replace(
         "floatingip-pools": ("Floating IP Pools Extension", "The subnets that floating IPs come from."),
         "floating-ip-port-forwarding": ("Floating IP Port Forwarding", "Forwards TCP and UDP ports to servers."),
         "floating-ip-port-forwarding-description": ("Port forwarding description", "Forwardings have descriptions."),
+        "floating-ip-port-forwarding-detail": ("Port forwarding details", "A floating IP shows its forwardings' IDs."),
         "expose-port-forwarding-in-fip": ("Expose Port Forwarding in Floating IP", "Lists its port forwardings."),
     },
 )
@@ -63,6 +64,8 @@ def view(address: service.FloatingIp) -> dict[str, Any]:
         "port_id": row.port_id,
         "fixed_ip_address": row.fixed_ip,
         "status": "ACTIVE" if row.router_id else "DOWN",
+        "dns_domain": "",
+        "dns_name": "",
         "port_details": {name: getattr(port, name) for name in _OF_PORT} | {"status": status} if port else None,
         "port_forwardings": [forwarding_view(one) for one in forwardings],
     }

@@ -34,6 +34,7 @@ CONTROLS = ("fields", "sort_key", "sort_dir", "limit", "marker", "page_reverse")
 View = dict[str, Any]
 DESCRIBED = {"name": {"type": "string", "maxLength": 255, "pattern": v.PRINTABLE}, "description": v.TEXT}
 OWNED = {"project_id": v.TEXT, "tenant_id": v.TEXT}
+TAGS = {"type": "array", "items": v.NAME, "maxItems": 50, "uniqueItems": True}
 TIMED = ("id", "name", "description", "project_id", "tenant_id", "created_at", "updated_at", "revision_number")
 
 

@@ -9,7 +9,7 @@ import peewee
 
 from nova0.controller import errors
 from nova0.controller.api.network import if_match, listing
-from nova0.controller.api.network.values import TRUTH, plain
+from nova0.controller.api.network.values import TRUTH
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortBindingRow, PortRow
@@ -28,6 +28,11 @@ RESOURCE = replace(
         "binding": ("Port Binding", "Where a port is bound."),
         "binding-extended": ("Port Bindings Extended", "A server's port is bound to several hosts, active on one."),
         "ip-substring-filtering": ("IP address substring filtering", "Filters ports by part of an IP address."),
+        "aap-reject-multicast": ("Reject multicast address pairs", "An address pair cannot be a multicast address."),
+        "l3-port-ip-change-not-allowed": ("Fixed router port addresses", "A router's port keeps its addresses."),
+        "port-mac-address-regenerate": ("Port MAC address regenerate", "A null mac_address generates a new one."),
+        "port-security-groups-filtering": ("Port filtering on security groups", "Filters ports by security group."),
+        "tag-ports-during-bulk-creation": ("Tag Ports During Bulk Creation", "A port can be created with tags."),
         "port-security": ("Port Security", "Anti-spoofing that can be turned off for a port."),
     },
 )
@@ -70,6 +75,7 @@ _CREATE = v.obj(
     | listing.OWNED
     | {
         "network_id": v.UUID,
+        "tags": listing.TAGS,
         "hardware_offload_type": v.missing("hardware offload"),
         "propagate_uplink_status": v.missing("uplink status propagation", False),
     },
@@ -151,12 +157,6 @@ def view(request: Request, port: service.Port) -> dict[str, Any]:
     }
 
 
-def _with_plain_macs(item: dict[str, Any]) -> dict[str, Any]:
-    """Normalize the MAC addresses in the allowed address pairs."""
-    pairs = [plain(_PAIR, pair) for pair in item.get("allowed_address_pairs") or ()]
-    return item | {"allowed_address_pairs": pairs} if pairs else item
-
-
 @route("GET", "/ports", needs="reader", query=listing.query(*_FILTERS), query_strict="2.1")
 def index(request: Request) -> dict[str, Any]:
     macs = request.query.all("mac_address")
@@ -182,7 +182,7 @@ def show(request: Request, id: str) -> dict[str, Any]:
 def create(request: Request) -> dict[str, Any]:
     items, many = listing.wanted(request, "port", _CREATE, "ports")
 
-    created = service.create(request, *(listing.parse(PortSpec, _with_plain_macs(item)) for item in items))
+    created = service.create(request, *(listing.parse(PortSpec, item) for item in items))
     return listing.answer_created("port", "ports", [view(request, one) for one in created], many)
 
 
@@ -191,7 +191,7 @@ def update(request: Request, id: str) -> dict[str, Any]:
     [item], _ = listing.wanted(request, "port", _UPDATE, fixed=_CREATE)
     changes = listing.parse(
         PortChanges,
-        _with_plain_macs(item),
+        item,
         mac_address="",
         host="",
         profile={},

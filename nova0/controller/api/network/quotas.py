@@ -48,6 +48,16 @@ def index(request: Request) -> dict[str, Any]:
     return {"quotas": [quota | {"project_id": id, "tenant_id": id} for id, quota in projects.items()]}
 
 
+@route("GET", "/quotas/project", needs="reader")
+@route("GET", "/quotas/tenant", needs="reader")
+def own_project(request: Request) -> dict[str, Any]:
+    """Return the ID of the caller's project, under the name that the path uses."""
+    if not request.context.project_id:
+        raise errors.BadRequest("The token has no project. Use a project-scoped token.", "QuotaMissingTenant")
+    key = request.path.rpartition("/")[2]
+    return {key: {f"{key}_id": request.context.project_id}}
+
+
 @route("GET", "/quotas/<project_id>", needs="reader", returns={"quota": object})
 def show(request: Request, project_id: str) -> dict[str, Any]:
     return {"quota": service.get(request, project_id)}

@@ -30,7 +30,7 @@ _ROUTES = {"type": ["array", "null"], "items": _ROUTE, "maxItems": 256}
 _FIXED = {"type": "array", "items": v.obj({"subnet_id": v.UUID, "ip_address": v.IP}), "maxItems": 16}
 _GATEWAY = {
     "network_id": v.UUID,
-    "enable_snat": v.BOOLEAN,
+    "enable_snat": TRUTH,
     "external_fixed_ips": _FIXED,
     "qos_policy_id": v.missing("QoS for router gateways", ""),
 }
@@ -163,6 +163,5 @@ def _extra(request: Request) -> list[Route]:
 def _with_gateway(item: dict[str, Any]) -> dict[str, Any]:
     """Add `gateway`, the parsed form of external_gateway_info. Null and an empty object remove the gateway."""
     if info := item.get("external_gateway_info"):
-        snat = v.truth(info.get("enable_snat", True))
-        return item | {"gateway": listing.parse(service.Gateway, info | {"enable_snat": snat})}
+        return item | {"gateway": listing.parse(service.Gateway, {"enable_snat": True} | info)}
     return item | {"gateway": None} if "external_gateway_info" in item else item

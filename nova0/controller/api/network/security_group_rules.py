@@ -18,7 +18,7 @@ _PORT = {"type": ["integer", "null"], "minimum": -999_999_999, "maximum": 999_99
 _ID = {"type": ["string", "null"], "maxLength": 255}
 ALLOWS = {
     "direction": {"enum": ["ingress", "egress"]},
-    "ethertype": {"enum": ["IPv4", "IPv6", "ipv4", "ipv6", None]},
+    "ethertype": {"enum": ["IPv4", "IPv6", "ipv4", "ipv6", "IPV4", "IPV6", None]},
     "protocol": {"type": ["string", "integer", "null"], "maxLength": 40, "minimum": -1, "maximum": 999},
     "port_range_min": _PORT,
     "port_range_max": _PORT,
@@ -37,7 +37,13 @@ _FILTERS = {
 }
 
 
-def view(row: SecurityGroupRuleRow) -> dict[str, Any]:
+def _views(rows: list[SecurityGroupRuleRow]) -> list[dict[str, Any]]:
+    """Return the views of rules. The caller must be in a transaction."""
+    defaults = {one.id for one in _DEFAULTS.where(SecurityGroupRow.id.in_({row.security_group_id for row in rows}))}
+    return [view(row, row.security_group_id in defaults) for row in rows]
+
+
+def view(row: SecurityGroupRuleRow, in_default_group: bool) -> dict[str, Any]:
     return listing.common(row) | {
         "security_group_id": row.security_group_id,
         "direction": row.direction,
@@ -49,7 +55,7 @@ def view(row: SecurityGroupRuleRow) -> dict[str, Any]:
         "remote_group_id": row.remote_group_id,
         "remote_address_group_id": row.remote_address_group_id,
         "normalized_cidr": row.remote_ip_prefix and network_of(row.remote_ip_prefix),
-        "belongs_to_default_sg": False,
+        "belongs_to_default_sg": in_default_group,
     }
 
 
@@ -68,18 +74,15 @@ def index(request: Request) -> dict[str, Any]:
         found = prefix.in_([one for (one,) in written if one and network_of(one) in asked])
         return found | prefix.is_null() if "" in asked else found
 
-    def views(rows: list[SecurityGroupRuleRow]) -> list[dict[str, Any]]:
-        defaults = {one.id for one in _DEFAULTS.where(SecurityGroupRow.id.in_({row.security_group_id for row in rows}))}
-        return [view(row) | {"belongs_to_default_sg": row.security_group_id in defaults} for row in rows]
-
-    return listing.page(request, "security_group_rules", selected, _FILTERS | {"normalized_cidr": normalized}, views)
+    return listing.page(request, "security_group_rules", selected, _FILTERS | {"normalized_cidr": normalized}, _views)
 
 
 @route(
     "GET", "/security-group-rules/<id>", needs="reader", query=listing.FIELDS, returns={"security_group_rule": object}
 )
 def show(request: Request, id: str) -> dict[str, Any]:
-    return {"security_group_rule": listing.only_fields(request, view(service.get(request, id)))}
+    row = service.get(request, id)
+    return {"security_group_rule": listing.only_fields(request, request.store.read(lambda: _views([row]))[0])}
 
 
 @route(
@@ -93,7 +96,8 @@ def create(request: Request) -> dict[str, Any]:
     items, many = listing.wanted(request, "security_group_rule", _CREATE, "security_group_rules")
 
     created = service.create(request, *(listing.parse(service.RuleSpec, item) for item in items))
-    return listing.answer_created("security_group_rule", "security_group_rules", [view(one) for one in created], many)
+    views = request.store.read(lambda: _views(created))
+    return listing.answer_created("security_group_rule", "security_group_rules", views, many)
 
 
 @route("DELETE", "/security-group-rules/<id>", needs="member", success=204)

@@ -19,6 +19,8 @@ RESOURCE = replace(
     resources.SECURITY_GROUP,
     extensions={
         "security-group": ("security-group", "Security groups."),
+        "security-groups-normalized-cidr": ("Normalized CIDR of rules", "A rule shows its remote network address."),
+        "security-groups-rules-belongs-to-default-sg": ("Default group rules", "Marks the rules of default groups."),
         "stateful-security-group": ("Stateful security group", "Security groups can be stateful or stateless."),
     },
 )
@@ -35,7 +37,7 @@ def view(row: SecurityGroupRow, rules: list[SecurityGroupRuleRow]) -> dict[str, 
     return listing.common(row) | {
         "stateful": row.stateful,
         "shared": False,
-        "security_group_rules": [rule_view(rule) for rule in rules],
+        "security_group_rules": [rule_view(rule, row.name == "default") for rule in rules],
     }
 
 

@@ -7,14 +7,12 @@ from typing import Any
 
 from nova0.controller import errors
 from nova0.controller.api.network import if_match
+from nova0.controller.api.network.listing import TAGS
 from nova0.controller.api.network.resources import Resource, declared
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.formats import validation as v
 from nova0.controller.network.service import tags as service
-
-_TAG = v.NAME
-_TAGS = {"type": "array", "items": _TAG, "maxItems": 50, "uniqueItems": True}
 
 
 def _resource(kind: str) -> Resource:
@@ -27,7 +25,7 @@ def _resource(kind: str) -> Resource:
 def _change(request: Request, kind: str, id: str, change: Callable[[list[str]], list[str]]) -> list[str]:
     def validated(current: list[str]) -> list[str]:
         tags = sorted(set(change(current)))
-        v.check(_TAGS, tags)
+        v.check(TAGS, tags)
         return tags
 
     return service.update(request, _resource(kind), id, validated, precondition=if_match.of(request))
@@ -39,24 +37,24 @@ def index(request: Request, kind: str, id: str) -> dict[str, Any]:
     return {"tags": service.get(request, _resource(kind), id)}
 
 
-@route("PUT", "/<kind>/<id>/tags", needs="member", body=v.obj({"tags": _TAGS}, ["tags"]), returns={"tags": list})
+@route("PUT", "/<kind>/<id>/tags", needs="member", body=v.obj({"tags": TAGS}, ["tags"]), returns={"tags": list})
 @route(
     "PUT",
     "/qos/<kind:re:policies>/<id>/tags",
     needs="member",
-    body=v.obj({"tags": _TAGS}, ["tags"]),
+    body=v.obj({"tags": TAGS}, ["tags"]),
     returns={"tags": list},
 )
 def replace(request: Request, kind: str, id: str) -> dict[str, Any]:
     return {"tags": _change(request, kind, id, lambda _: request.body["tags"])}
 
 
-@route("POST", "/<kind>/<id>/tags", needs="member", body=v.obj({"tags": _TAGS}, ["tags"]), returns={"tags": list})
+@route("POST", "/<kind>/<id>/tags", needs="member", body=v.obj({"tags": TAGS}, ["tags"]), returns={"tags": list})
 @route(
     "POST",
     "/qos/<kind:re:policies>/<id>/tags",
     needs="member",
-    body=v.obj({"tags": _TAGS}, ["tags"]),
+    body=v.obj({"tags": TAGS}, ["tags"]),
     returns={"tags": list},
 )
 def add_several(request: Request, kind: str, id: str) -> dict[str, Any]:

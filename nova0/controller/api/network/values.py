@@ -22,6 +22,10 @@ def _plain(schema: dict[str, Any], value: Any) -> Any:
     kinds = schema.get("type", ())
     if schema.get("format") == "mac" and isinstance(value, str):
         return v.plain_mac(value) or value
+    if "properties" in schema and isinstance(value, dict):
+        return plain(schema, value)
+    if "items" in schema and isinstance(value, list):
+        return [_plain(schema["items"], one) for one in value]
     if "string" in kinds:
         return value
     if "boolean" in kinds and isinstance(value, str | int):

@@ -25,8 +25,10 @@ _FIELDS: dict[str, dict[str, Any]] = {
     ),
     "control_location": {"enum": ["front-end"], "missing": "back-end encryption"},
 }
-_CREATE = v.wrapped("encryption", _FIELDS, ["provider", "control_location"])
-_UPDATE = v.wrapped("encryption", _FIELDS | {"provider": _FIELDS["provider"] | {"enum": [*_LUKS, *_LUKS2, ""]}})
+_CREATE = v.wrapped("encryption", _FIELDS, ["provider", "control_location"], extra=True)
+_UPDATE = v.wrapped(
+    "encryption", _FIELDS | {"provider": _FIELDS["provider"] | {"enum": [*_LUKS, *_LUKS2, ""]}}, extra=True
+)
 
 
 @route("GET", "/types/<type_id>/encryption", needs="admin")
@@ -62,7 +64,7 @@ def create(request: Request, type_id: str) -> dict[str, Any]:
 def update(request: Request, type_id: str, key: str) -> dict[str, Any]:
     """A type has one, whatever `key` names: clients write `provider` there."""
     service.update(request, type_id, **_wanted(request))
-    return dict(request.body)
+    return {"encryption": v.known(request.body["encryption"], _FIELDS)}
 
 
 @route("DELETE", "/types/<type_id>/encryption/<key>", needs="admin", success=202)
@@ -91,7 +93,7 @@ def _wanted(request: Request) -> dict[str, Any]:
     """Return the requested settings, with defaults for the zero values that Go clients send for unset fields."""
     defaults: dict[tuple[str, object], object] = {("cipher", ""): CIPHER, ("key_size", 0): KEY_BITS}
     defaults |= {("key_size", str(size)): size for size in _SIZES}
-    sent = [item for item in request.body["encryption"].items() if item != ("provider", "")]
+    sent = [item for item in v.known(request.body["encryption"], _FIELDS).items() if item != ("provider", "")]
     return {name: defaults.get((name, value), value) for name, value in sent}
 
 

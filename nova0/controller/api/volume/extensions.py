@@ -29,6 +29,7 @@ _EXTENSIONS = {  # alias -> name, what it gives
     "os-used-limits": ("UsedLimits", "Resource usage in the limits response."),
     "os-vol-host-attr": ("VolumeHostAttribute", "A volume's pool, for admins."),
     "os-vol-image-meta": ("VolumeImageMetadata", "The properties of a volume's image."),
+    "os-vol-mig-status-attr": ("VolumeMigStatusAttribute", "A volume's migration status, for admins."),
     "os-vol-tenant-attr": ("VolumeTenantAttribute", "A volume's project."),
     "os-volume-actions": ("VolumeActions", "Actions on volumes."),
     "os-volume-encryption-metadata": ("VolumeEncryptionMetadata", "How a volume is encrypted."),

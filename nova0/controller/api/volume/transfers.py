@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller.api.request import Request
-from nova0.controller.api.volume import small_lists
+from nova0.controller.api.volume import small_lists, values
 from nova0.controller.api.volume.service import route
 from nova0.controller.api.volume.views import time_of
 from nova0.controller.formats import validation as v
@@ -16,7 +16,7 @@ from nova0.controller.volume.type_tables import VolumeTransferRow
 OLD, NEW = "/os-volume-transfer", "/volume-transfers"
 _FIELDS = {"volume_id": v.UUID, "name": v.or_null(v.TEXT)}
 _OLD_CREATE = v.wrapped("transfer", _FIELDS, ["volume_id"])
-_CREATE = v.wrapped("transfer", _FIELDS | {"no_snapshots": v.BOOLEAN}, ["volume_id"])
+_CREATE = v.wrapped("transfer", _FIELDS | {"no_snapshots": values.TRUTH}, ["volume_id"])
 _ACCEPT = v.wrapped("accept", {"auth_key": v.TEXT}, ["auth_key"])
 _QUERY = small_lists.QUERY | {"all_tenants": v.TEXT, "name": v.TEXT, "volume_id": v.TEXT}
 _TRANSFER_RESPONSE = {"transfer": {"auth_key": object}}

@@ -6,7 +6,7 @@ import ast
 from typing import Any
 
 from nova0.controller.api.request import Request
-from nova0.controller.api.volume import small_lists
+from nova0.controller.api.volume import small_lists, values
 from nova0.controller.api.volume.service import route
 from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.formats import validation as v
@@ -17,11 +17,9 @@ from nova0.controller.volume.type_tables import VolumeDefaultTypeRow, VolumeType
 PUBLIC = "os-volume-type-access:is_public"
 _NAME = v.NAME | {"pattern": v.VISIBLE}
 _SPECS = v.mapping(v.or_null(v.TEXT), v.KEY | {"pattern": r"[a-zA-Z0-9_:. /-]+"})
-_FIELDS = {"name": _NAME, "description": v.or_null(v.TEXT), "is_public": v.BOOLEAN}
-_CREATE = v.wrapped("volume_type", _FIELDS | {PUBLIC: v.BOOLEAN, "extra_specs": v.or_null(_SPECS)}, ["name"])
-_UPDATE = v.wrapped(
-    "volume_type", _FIELDS | {"name": v.or_null(_NAME), "is_public": {"enum": [*v.BOOLEAN["enum"], None]}}
-)
+_FIELDS = {"name": _NAME, "description": v.or_null(v.TEXT), "is_public": values.TRUTH}
+_CREATE = v.wrapped("volume_type", _FIELDS | {PUBLIC: values.TRUTH, "extra_specs": v.or_null(_SPECS)}, ["name"])
+_UPDATE = v.wrapped("volume_type", _FIELDS | {"name": v.or_null(_NAME), "is_public": values.BOOLEAN})
 _PROJECT = v.obj({"project": v.NAME}, ["project"])
 _QUERY = small_lists.QUERY | {"is_public": v.TEXT, "name": v.TEXT, "description": v.TEXT, "extra_specs": v.LONG_TEXT}
 _VOLUME_TYPE_ACCESS_RESPONSE = {"volume_type_access": [{"volume_type_id": object, "project_id": object}]}
@@ -35,7 +33,7 @@ def index(request: Request) -> dict[str, Any]:
     rows = [row for row in request.store.read(types.everything) if types.is_usable(row, request.context)]
     public = (request.query.get("is_public") or "true").lower()
     if public != "none":
-        if public not in v.BOOLEAN["enum"]:
+        if public not in values.TRUTH["enum"]:
             raise BadRequest(f"Invalid is_public filter [{public}]")
         own = request.context.project_id
         rows = [row for row in rows if (row.is_public or own in row.projects if v.truth(public) else not row.is_public)]

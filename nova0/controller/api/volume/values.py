@@ -10,7 +10,8 @@ from nova0.controller.formats import validation as v
 
 TEXT = v.or_null(v.TEXT)
 SIZE = {"type": ["integer", "string"], "minimum": 1, "maximum": 2**31 - 1, "pattern": "[1-9][0-9]{0,8}", "maxLength": 9}
-BOOLEAN = {"enum": [*v.BOOLEAN["enum"], "t", "y", "f", "n", None]}
+TRUTH = {"enum": [*v.BOOLEAN["enum"], "t", "y", "f", "n"]}
+BOOLEAN = {"enum": [*TRUTH["enum"], None]}
 METADATA = v.mapping(v.TEXT)
 NAMES = {"name": TEXT, "description": TEXT, "display_name": TEXT, "display_description": TEXT}
 NOTHING = v.obj({}) | {"type": ["object", "null", "string"], "maxLength": 0}  # the body of some actions

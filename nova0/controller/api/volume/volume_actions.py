@@ -53,7 +53,7 @@ def revert(request: Request, volume_id: str) -> None:
 
 
 @action(
-    action="os-reimage", since="3.68", body=v.obj({"image_id": v.UUID, "reimage_reserved": v.BOOLEAN}, ["image_id"])
+    action="os-reimage", since="3.68", body=v.obj({"image_id": v.UUID, "reimage_reserved": values.TRUTH}, ["image_id"])
 )
 def reimage(request: Request, volume_id: str) -> None:
     service.reimage(
@@ -100,12 +100,12 @@ def retype(request: Request, volume_id: str) -> None:
     service.retype(request, volume_id, request.body["new_type"], may_migrate=may_migrate)
 
 
-@action(action="os-set_bootable", success=200, body=v.obj({"bootable": v.BOOLEAN}, ["bootable"]))
+@action(action="os-set_bootable", success=200, body=v.obj({"bootable": values.TRUTH}, ["bootable"]))
 def set_bootable(request: Request, volume_id: str) -> None:
     service.set_bootable(request, volume_id, v.truth(request.body["bootable"]))
 
 
-@action(action="os-update_readonly_flag", body=v.obj({"readonly": v.BOOLEAN}, ["readonly"]))
+@action(action="os-update_readonly_flag", body=v.obj({"readonly": values.TRUTH}, ["readonly"]))
 def set_read_only(request: Request, volume_id: str) -> None:
     service.set_read_only(request, volume_id, v.truth(request.body["readonly"]))
 

@@ -30,5 +30,6 @@ class PortChanges(Spec, kw_only=True):
 
 class PortSpec(PortChanges, kw_only=True):
     network_id: str
+    tags: list[str] | None = None
     project_id: str | None = None
     tenant_id: str | None = None

@@ -105,6 +105,8 @@ def _insert(caller: Caller, network: NetworkRow, spec: PortSpec, known: addresse
     port_checks.check_owner_attributes(caller, network, spec)
     groups = port_checks.groups_for(caller, project_id, spec.security_groups, secure)
     values = spec.given("name", "description", "device_id", "device_owner")
+    if spec.tags:
+        values["tags"] = sorted(set(spec.tags))
     if spec.mac_address:
         values["mac_address"] = port_checks.free_mac(network.id, spec.mac_address)
     row = allocation.port(

@@ -95,7 +95,7 @@ def _protocol(given: str | int | None) -> str | None:
     if given is None:
         return None
     text = str(given).lower()
-    if text in ("any", "0", "-1"):
+    if text in ("any", "ip", "0", "-1"):
         return None
     if text in _NUMBERS:
         return text
