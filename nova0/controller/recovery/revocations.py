@@ -13,6 +13,7 @@ from msgspec import structs
 from nova0.controller.cells import topology
 from nova0.controller.cells.child.access import INVITATION_FACT
 from nova0.controller.compute.consoles.tokens import ConsoleTokenRow
+from nova0.controller.compute.expiry import times as expiry
 from nova0.controller.db.base_table import Table, new_id, now
 from nova0.controller.db.compute_tables import KeypairRow
 from nova0.controller.db.identity_tables import (
@@ -40,8 +41,8 @@ from nova0.controller.volume.type_tables import VolumeTransferRow
 
 T = TypeVar("T", bound=Table)
 KINDS = (
-    "passwords, users, projects, roles, tokens, EC2 keys, application credentials, trusts, key pairs, certificates, "
-    "VPN clients, a parent cloud's link, shared images, volume transfers and public S3 ACLs"
+    "passwords, users, projects, expiry times, roles, tokens, EC2 keys, application credentials, trusts, key pairs, "
+    "certificates, VPN clients, a parent cloud's link, shared images, volume transfers and public S3 ACLs"
 )
 _LOGIN_COLUMNS = ("password_hash", "token_series", "tokens_not_before", "options")
 _PASSWORD_COLUMNS = ("password_history", "password_changed_at", "password_expires_at")
@@ -92,10 +93,17 @@ def carry_over(replaced: Connection) -> list[str]:
 
 
 def shared_again(replaced: Connection) -> list[str]:
-    """Describe the network sharing that the restore brings back. It stays, because restored ports can depend on it."""
-    pairs = _Comparison(replaced).pairs(RbacPolicyRow, "object_id", "target_tenant", "action")
+    """Describe the shared networks and public images that the restore brings back. Call this after `carry_over`.
+
+    They stay available, because restored ports and servers can depend on them."""
+    comparison = _Comparison(replaced)
+    pairs = comparison.pairs(RbacPolicyRow, "object_id", "target_tenant", "action")
     return [
         f"network {old.object_id} is available to project {old.target_tenant} again" for old, new in pairs if not new
+    ] + [
+        f"image {old.id} had been deleted, and is {old.visibility} again"
+        for old, new in comparison.pairs(ImageRow, "id")
+        if old.visibility in ("community", "public") and old.deleted_at is None and (new is None or new.deleted_at)
     ]
 
 
@@ -119,6 +127,10 @@ class _Comparison:
                 if old.enabled and not (new and new.enabled):
                     table.change({"id": old.id}, enabled=False)
                     yield f"{kind} {old.name} is disabled" + ("" if new else ", because it had been deleted")
+                before, until = expiry.of(old.extra), new and expiry.of(new.extra)
+                if until and (before is None or until < before):
+                    table.change({"id": old.id}, extra=old.extra | {expiry.EXPIRES_AT: until})
+                    yield f"{kind} {old.name} expires at {until}"
 
     def passwords(self) -> Iterator[str]:
         for old, new in self.pairs(UserRow, "id"):
@@ -193,7 +205,7 @@ class _Comparison:
 
     def images(self) -> Iterator[str]:
         for old, new in self.pairs(ImageRow, "id"):
-            if new is None or new.deleted_at is not None:
+            if new is None or old.deleted_at is not None:
                 continue
             if _VISIBILITIES.index(new.visibility) < _VISIBILITIES.index(old.visibility):
                 ImageRow.change({"id": old.id}, visibility=new.visibility)

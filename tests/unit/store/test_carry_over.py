@@ -10,6 +10,7 @@ import pytest
 
 from nova0.cli.store.carry_over import CarryOver
 from nova0.controller.cells import topology
+from nova0.controller.compute.expiry.times import EXPIRES_AT
 from nova0.controller.db import facts
 from nova0.controller.db.backends import factory
 from nova0.controller.db.compute_tables import UNREADABLE, InstanceRow, spec_columns
@@ -20,6 +21,7 @@ from nova0.controller.network.wireguard.tables import VpnClientRow, VpnRow
 from nova0.controller.recovery import adoption
 from nova0.controller.volume.tables import VolumeRow
 from nova0.controller.volume.type_tables import VolumeTransferRow
+from nova0.objects.instant import SERVER_PROPERTY, SPARE
 from tests import stores
 
 pytestmark = [pytest.mark.quick, pytest.mark.once]
@@ -90,6 +92,31 @@ def test_each_withdrawal_is_carried_over(files):
         assert ((image := ImageRow.known("id", "i")).visibility, image.status) == ("private", "deactivated")
 
 
+@pytest.mark.parametrize(("table", "id", "title"), [(UserRow, "u", "user ada"), (ProjectRow, "p", "project lab")])
+@pytest.mark.parametrize(("before", "after", "kept"), [(0, 2001, 2001), (2999, 2001, 2001), (2001, 2999, 2001)])
+def test_the_earlier_expiry_time_is_kept(files, table, id, title, before, after, kept):
+    def extra(year):
+        return {"note": "x"} | ({EXPIRES_AT: f"{year}-01-01T00:00:00Z"} if year else {})
+
+    for file, year in zip(files, (before, after), strict=True):
+        with opened(file):
+            table.change({"id": id}, extra=extra(year))
+    assert carry_over(*files).revoked == [f"{title} expires at 2001-01-01T00:00:00Z"] * (kept != before)
+    with opened(files[0]):
+        assert table.known("id", id).extra == extra(kept)
+
+
+@pytest.mark.parametrize("visibility", ["private", "public"])
+def test_a_deleted_image_does_not_become_public_again_unnoticed(files, visibility):
+    backup, replaced = files
+    with opened(replaced):
+        ImageRow.change({"id": "i"}, visibility=visibility, deleted_at=2.0, status="deleted")
+    warnings = carry_over(backup, replaced).warnings
+    assert warnings == ["image i had been deleted, and is public again"] * (visibility == "public")
+    with opened(backup):
+        assert ImageRow.known("id", "i").visibility == visibility
+
+
 @pytest.mark.parametrize("fault", ["absent", "garbage", "another cloud", "a lost table", "a newer schema"])
 def test_an_unusable_database_changes_nothing_and_causes_a_warning(files, fault):
     backup, replaced = files
@@ -109,6 +136,20 @@ def test_an_unusable_database_changes_nothing_and_causes_a_warning(files, fault)
     assert done.revoked == [] and "is valid again" in done.warnings[0] and "VPN clients" in done.warnings[0]
     with opened(backup):
         assert UserRow.known("id", "u").enabled
+
+
+def test_the_lock_of_a_server_that_is_a_spare_in_the_backup_is_saved(files):
+    backup, replaced = files
+    spare = {"project_id": "p", "user_id": "u", "name": "spare", "hostname": "spare", "reservation_id": "r"}
+    spare |= {"vm_state": "stopped", "metadata": {SERVER_PROPERTY: SPARE}, "spec": UNREADABLE}
+    for file in files:
+        with opened(file):
+            for uuid in ("taken", "unused"):
+                InstanceRow.create(uuid=uuid, **spare)
+    with opened(replaced):
+        InstanceRow.change({"uuid": "taken"}, metadata={}, launched_at=2.0, locked_by="owner")
+    carry_over(backup, replaced)
+    assert {id: one.columns["locked_by"] for id, one in adoption.load(replaced.parent).items()} == {"taken": "owner"}
 
 
 # An adoption takes these columns from the host's record, or computes them again.
