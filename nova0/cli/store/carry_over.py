@@ -22,7 +22,7 @@ from nova0.controller.db.migrations import runner
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.store import StoreDamaged
 from nova0.controller.db.transfer import archive
-from nova0.controller.recovery import adoption, lineage, lost_objects, revocations
+from nova0.controller.recovery import adoption, lineage, lost_objects, lost_snapshots, revocations
 
 
 @dataclass
@@ -57,6 +57,8 @@ class CarryOver:
                 is_later = lineage.descends_from_backup(replaced, self.made_at)
                 if is_later and not self.revive_access:
                     revoked, warnings = revocations.carry_over(replaced), revocations.shared_again(replaced)
+                if is_later:
+                    warnings += lost_snapshots.mark(replaced)
         except (msgspec.MsgspecError, ValueError, peewee.PeeweeException, StoreDamaged) as error:
             raise _Unusable(f"the replaced database cannot be read ({error})") from error
         self.newer_objects, self.revoked, self.warnings = newer_objects, revoked, warnings

@@ -19,7 +19,7 @@ from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.network_tables import RbacPolicyRow
 from nova0.controller.network.wireguard.tables import VpnClientRow, VpnRow
 from nova0.controller.recovery import adoption
-from nova0.controller.volume.tables import VolumeRow
+from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 from nova0.controller.volume.type_tables import VolumeTransferRow
 from nova0.objects.instant import SERVER_PROPERTY, SPARE
 from tests import stores
@@ -136,6 +136,28 @@ def test_an_unusable_database_changes_nothing_and_causes_a_warning(files, fault)
     assert done.revoked == [] and "is valid again" in done.warnings[0] and "VPN clients" in done.warnings[0]
     with opened(backup):
         assert UserRow.known("id", "u").enabled
+
+
+def test_a_volume_snapshot_that_was_deleted_after_the_backup_is_named_with_its_image(files):
+    backup, replaced = files
+    snapshot = {"volume_id": "v", "project_id": "p", "user_id": "u", "size_gb": 1, "status": "available"}
+    for file in files:
+        with opened(file):
+            for id in ("gone", "kept"):
+                VolumeSnapshotRow.create(id=id, **snapshot)
+            ImageRow.change({"id": "i"}, properties={"block_device_mapping": '[{"snapshot_id": "gone"}]'})
+    with opened(replaced):
+        VolumeSnapshotRow.known("id", "gone").delete_instance()
+    original = backup.read_bytes()
+    for _ in range(2):  # The second restore of the same backup replaces the result of the first.
+        backup.write_bytes(original)
+        assert carry_over(backup, replaced).warnings == [
+            "the data of volume snapshot gone is missing, because it was deleted after the backup",
+            "image i needs the missing volume snapshot gone",
+        ]
+        with opened(backup):
+            assert {row.id: row.status for row in VolumeSnapshotRow.select()} == {"gone": "error", "kept": "available"}
+        shutil.copy(backup, replaced)
 
 
 def test_the_lock_of_a_server_that_is_a_spare_in_the_backup_is_saved(files):
