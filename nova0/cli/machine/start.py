@@ -17,6 +17,7 @@ from nova0.cli.machine.role import Role
 from nova0.config import CONF
 
 LOOK_EVERY_S = 0.02
+MAX_POLL_INTERVAL_S = 2.0
 
 
 @dataclass
@@ -81,7 +82,8 @@ def wait_ready(
 ) -> Running:
     """Until every process says it is ready; `seen(name, facts)` as each does. A process that ends before is
     a Failure with its last words."""
-    deadline = time.monotonic() + CONF.start_timeout_s
+    began = time.monotonic()
+    deadline = began + CONF.start_timeout_s
     marks = {name: _size(state_path, name) for name in role.runs}
     ready: dict[str, dict[str, Any]] = {}
     running = Running(supervisor, ready)
@@ -119,7 +121,8 @@ def wait_ready(
                 f"{waiting}: not ready within {CONF.start_timeout_s:g} s: see {state_path}/log/. "
                 "On a slow machine, raise the option start_timeout_s"
             )
-        time.sleep(LOOK_EVERY_S)  # ready files of daemons
+        # On a slow machine, frequent polls of the ready files would take the CPU from the starting processes.
+        time.sleep(min(max(LOOK_EVERY_S, (time.monotonic() - began) / 100), MAX_POLL_INTERVAL_S))
     return running
 
 
