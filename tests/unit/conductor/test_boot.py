@@ -8,11 +8,12 @@ import gevent
 import pytest
 
 from nova0.controller.compute.operations.boot import Boot
-from nova0.controller.conductor.base import RetryAfter
+from nova0.controller.conductor.base import HostSilent, RetryAfter
 from nova0.controller.conductor.execution import Execution
 from nova0.controller.db.compute_tables import ActionEventRow, ActionRow, ClaimRow, FaultRow, HostRow
 from nova0.controller.errors import Conflict
 from nova0.controller.network import facade
+from nova0.mesh.errors import CallTimeout
 from nova0.objects.errors import ControllerUnavailable, DriverError, ImageUnusable, NoSpace, NoValidHost
 from nova0.objects.flavor import Flavor
 from nova0.objects.states import PowerState, VmState
@@ -238,3 +239,19 @@ def test_a_host_that_never_reports_does_not_hold_up_a_boot_for_ever(cloud, monke
     cloud.controller.scheduler._started -= 3600
     ScriptedHost(cloud.net, "lab1")
     assert "No valid host" in fault(cloud, cloud.settled(cloud.boot()).uuid).message
+
+
+@pytest.mark.parametrize(("timeouts", "state"), [(2, VmState.ACTIVE), (999, VmState.ERROR)])
+def test_a_server_stays_in_build_while_a_reachable_host_is_slow_to_start_it(cloud, monkeypatch, timeouts, state):
+    ask, errors = Boot.ask, [CallTimeout("no answer")] * timeouts
+
+    def ask_a_slow_host(self, host, method, *args, **options):
+        answer = ask(self, host, method, *args, **options)
+        if method == "start" and errors:
+            raise HostSilent(f"{host} is unreachable") from errors.pop()
+        return answer
+
+    monkeypatch.setattr(Boot, "ask", ask_a_slow_host)
+    monkeypatch.setattr(Boot, "settle", lambda self: RetryAfter(seconds=600))
+    cloud.host("lab1")
+    assert cloud.settled(cloud.boot()).vm_state == state

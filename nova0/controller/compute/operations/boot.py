@@ -49,7 +49,7 @@ from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.request import Request
 from nova0.controller.volume import attachments
 from nova0.controller.volume.servers import life, mappings
-from nova0.mesh.errors import MeshError
+from nova0.mesh.errors import CallTimeout, MeshError
 from nova0.objects.errors import ControllerUnavailable, ImageUnusable, NoValidHost, VolumeError
 from nova0.objects.instance import Instance, disk_on
 from nova0.objects.network.topology import NetworkPiece
@@ -58,6 +58,7 @@ from nova0.objects.states import PowerState, TaskState, VmState
 log = logging.getLogger(__name__)
 
 CLAIM_TRIES = 20  # a claim lost so often in a row is no race any more
+MAX_START_TIMEOUTS = 5  # A reachable host gets this many more minutes to start a guest.
 VOLUMES_LOOK_S = 0.5  # how often volumes that are being made are looked at
 
 
@@ -68,6 +69,7 @@ class BootState(State):
     reasons: list[str] = field(default_factory=list)  # The error of each of those hosts.
     not_cleaned: list[str] = field(default_factory=list)  # The hosts that may still have a disk of the server.
     database_outages: int = field(name="unavailable", default=0)
+    start_timeouts: int = 0
     power_state: int = PowerState.RUNNING
     delay_s: float = 0.0  # The boot waits this long before it begins.
     is_spare: bool = False  # The server stays in the warm pool instead of starting.
@@ -195,6 +197,11 @@ class Boot(ServerOperation[BootState]):
         except HostSilent as error:
             if not self.context.store.read(lambda: start_permission.held(self.uuid, host)):
                 return self._elsewhere(row, error)
+            is_slow = isinstance(error.__cause__, CallTimeout) and self.context.liveness.is_alive(host)
+            if is_slow and self.state.start_timeouts < MAX_START_TIMEOUTS:  # Clients stop waiting when they see ERROR.
+                self.state.start_timeouts += 1
+                log.warning("%s is slow to start %s: still waiting", host, self.uuid)
+                return RetryAfter(seconds=0, at_work=True)
             return self._unsettled(row, error)
         except MeshError as error:
             return self._elsewhere(row, error)
