@@ -91,8 +91,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 @functools.cache
 def _shard(number: int, count: int) -> set[str]:
-    files = (_name(path) for path in REPO.glob("tests/**/test_*.py"))
-    cost_s = {file: shards.file_s(_costs(), file, [one for one in STORES if repeats_on(one, file)]) for file in files}
+    files, costs = (_name(path) for path in REPO.glob("tests/**/test_*.py")), Costs.load_committed()
+    cost_s = {file: shards.file_s(costs, file, [one for one in STORES if repeats_on(one, file)]) for file in files}
     return set(shards.divide(cost_s, count)[number - 1])
 
 

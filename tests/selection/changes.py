@@ -23,6 +23,10 @@ class History:
     def commit(self, name) -> str | None:
         return next(iter(self._git("rev-parse", "--verify", "--quiet", "--end-of-options", f"{name}^{{commit}}")), None)
 
+    def committed_text(self, path) -> str:
+        """Return the contents of a file in the current commit, or an empty string if git does not have it."""
+        return "\n".join(self._git("show", f"HEAD:{path.relative_to(self._directory)}"))
+
     def base(self) -> tuple[str | None, str]:
         """Return the commit after which changes count, and the reason for that choice."""
         for branch in ("origin/main", "main"):

@@ -5,7 +5,8 @@ import math
 import tomllib
 from dataclasses import dataclass, field
 
-from tests.selection import HERE
+from tests.selection import HERE, REPO
+from tests.selection.changes import History
 
 FILE = HERE / "costs.toml"
 ESTIMATES = HERE / "estimates.toml"
@@ -54,6 +55,12 @@ class Costs:
     @classmethod
     def load(cls):
         return cls(*(path.read_text() for path in (ESTIMATES, FILE) if path.exists()))
+
+    @classmethod
+    def load_committed(cls):
+        """Return the costs of the current commit, which stay the same while the shards are recorded one by one."""
+        history = History(REPO)
+        return cls(*(history.committed_text(path) or path.read_text() for path in (ESTIMATES, FILE) if path.exists()))
 
     def recorded(self, store, file) -> FileCosts:
         return self.files.get((store, file), FileCosts())

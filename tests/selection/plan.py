@@ -12,6 +12,7 @@ from tests.selection.costs import STORES, Costs, split
 
 BUDGET_S = 1020  # Installing, linting, collecting and starting the workers take the rest of 25 minutes.
 SLICE_S = 120  # The tests of changed files leave this much for the rotation.
+INDIRECT_DELAY = 8  # The tests of a changed helper, script or document wait this many times longer than others.
 MAX_PART_S = 45  # A file that costs more is selected in parts, so that each part fits into a slice.
 
 
@@ -100,13 +101,14 @@ def _add_affected(plan, others, changes, limit_s):
     queue = []
     for path, (age, tests) in changes.items():
         rank = 1
+        weight = (age + 1) * (1 if path.startswith(("nova0/", "agents/")) or tests == [path] else INDIRECT_DELAY)
         for test in tests:
             cases = by_file.get(split(test)[0], [])
             if "::" in test:
                 cases = [case for case in cases if test in (case.id, case.id.partition("[")[0])]
             for store, delay in (("sqlite", 1), ("postgresql", 4)):
                 for number, part in enumerate(parts_of([case for case in cases if case.store == store]), 1):
-                    queue.append(((age + 1) * rank * number * delay, age, path, len(queue), part))
+                    queue.append((weight * rank * number * delay, age, path, len(queue), part))
             rank += "::" not in test and bool(cases)
     left_out = set()
     for _, _, path, _, part in sorted(queue):

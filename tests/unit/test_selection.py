@@ -73,6 +73,34 @@ def test_a_recording_replaces_only_the_costs_that_it_has_measured():
     ]
 
 
+def test_the_lowest_of_repeated_records_counts():
+    costs = Costs()
+    records = [{"store": "sqlite", "file": FILES[0], "setup": [0, 0]}] * 3
+    costs.update(
+        [
+            one | {"tests": {f"{FILES[0]}::test_a": ["gate", cpu, 0]}}
+            for one, cpu in zip(records, (6, 2, 4), strict=True)
+        ]
+    )
+    assert costs.test_s("sqlite", FILES[0], "test_a", "gate") == 1
+
+
+def test_a_changed_helper_leaves_the_budget_to_an_older_change_of_the_product():
+    _, tests = selected({"tests/conftest.py": (0, FILES[2:30]), "nova0/a.py": (5, FILES[30:31])}, budget_s=200)
+    assert ("sqlite", f"{FILES[30]}::test_a[2]") in tests
+
+
+def test_a_recording_does_not_change_the_costs_that_divide_the_shards(repository, tmp_path, monkeypatch):
+    for name, value in {"REPO": tmp_path, "FILE": tmp_path / "costs", "ESTIMATES": tmp_path / "none"}.items():
+        monkeypatch.setattr(f"tests.selection.costs.{name}", value)
+    (tmp_path / "costs").write_text(COSTS.text())
+    assert Costs.load_committed().text() == COSTS.text()
+    repository("add", "costs")
+    repository("commit", "-m", "costs")
+    (tmp_path / "costs").write_text("")
+    assert Costs.load_committed().text() == COSTS.text()
+
+
 def test_shards_have_each_file_once_and_about_equal_costs():
     cost_s = {file: number + 1 for number, file in enumerate(FILES)}
     divided = shards.divide(cost_s, 6)
