@@ -19,8 +19,15 @@ exec > /dev/ttyS1 2>&1
 echo >> /etc/nova0-fresh/boots
 export HOME=/root LANG=C.UTF-8 NOVA0_FRESH_BOOT="$(wc -l < /etc/nova0-fresh/boots)"
 cd /srv/nova0
-"$@"
-code=$?
+if mkdir /etc/nova0-fresh/running; then
+    sync
+    "$@"
+    code=$?
+    rmdir /etc/nova0-fresh/running
+else
+    echo "fresh: the machine was reset while the command ran"
+    code=1
+fi
 if dmesg | grep 'apparmor="DENIED"'; then
     echo "fresh: AppArmor denied the accesses above"
     code=1
