@@ -187,7 +187,8 @@ def _lasting(answer: Any) -> Any:
 def lost(before: Any, now: Any, where: str = "") -> list[str]:
     """What was told before and is not now, a line for each. New things and new fields are no loss."""
     if isinstance(before, dict) and isinstance(now, dict):
-        if before.get("name") == "default" and "security_group_rules" in before:  # Up to 0.2.0, a group showed False.
+        # The fixtures show belongs_to_default_sg as False for the rules of default groups, which is wrong.
+        if before.get("name") == "default" and "security_group_rules" in before:
             rules = [rule | {"belongs_to_default_sg": True} for rule in before["security_group_rules"]]
             before = before | {"security_group_rules": rules}
         return [line for name, value in before.items() for line in lost(value, now.get(name), f"{where}/{name}")]

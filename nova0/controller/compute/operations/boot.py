@@ -58,7 +58,7 @@ from nova0.objects.states import PowerState, TaskState, VmState
 log = logging.getLogger(__name__)
 
 CLAIM_TRIES = 20  # a claim lost so often in a row is no race any more
-MAX_START_TIMEOUTS = 5  # A reachable host gets this many more minutes to start a guest.
+MAX_START_TIMEOUTS = 5  # The start call to a reachable host may time out this many times before ERROR is shown.
 VOLUMES_LOOK_S = 0.5  # how often volumes that are being made are looked at
 
 
