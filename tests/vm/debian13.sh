@@ -2,26 +2,11 @@
 # The steps of test_debian13.py. `scripts/fresh --vm` runs this script at each boot; exit code 75 asks for a reboot.
 set -eu
 route=$1 firewall=$2
-step() { printf '\n== %s (%s s after boot)\n' "$1" "$(cut -d. -f1 /proc/uptime)"; }
-retry() {
-    for _ in $(seq 60); do
-        if "$@"; then return; fi
-        sleep 5
-    done
-    return 1
-}
+. tests/vm/debian13_common.sh
 in_guest() { nova0 ssh demo "$1"; }
-report() {
-    nova0 ps || true
-    journalctl --no-pager -b -n 30 -u nova0 -u libvirtd
-    grep -hv -e '^  ' -e 'loop was blocked' /var/lib/nova0/log/*.log | tail -n 40
-    tail -n 5 /var/log/libvirt/qemu/*.log /var/lib/nova0/instances/*/console.log
-}
-trap 'code=$?; if [ $code != 0 ] && [ $code != 75 ]; then report; fi' EXIT
 
 if [ "$NOVA0_FRESH_BOOT" = 1 ]; then
-    mkdir -p /etc/nova0
-    printf '[DEFAULT]\nstart_timeout_s = 900\nwatchdog_s = 300\n' > /etc/nova0/nova0.conf
+    allow_a_slow_machine
     if [ $firewall = ufw ]; then ufw --force enable; fi
     step "a KVM guest under AppArmor"
     if [ $route = demo ]; then

@@ -1,13 +1,20 @@
 """nova0 works in an emulated Debian 13 machine with systemd, AppArmor, the distribution's libvirt and nested KVM."""
 
+import contextlib
+import os
 import subprocess
 from pathlib import Path
 
 import pytest
 
+from tests.vm.hosts import Switch, run
+
 pytestmark = [pytest.mark.root, pytest.mark.long]
 REPO = Path(__file__).parents[2]
 FRESH = REPO / "scripts/fresh"
+INSTALL = "DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends"
+ROUTER, VM_ADDRESS = "10.77.0.1", "10.77.0.100"
+VM_NETWORK = rf"[Match]\nName=en*\n[Network]\nAddress={VM_ADDRESS}/24\nGateway={ROUTER}\n"
 
 
 @pytest.fixture(scope="module")
@@ -20,8 +27,39 @@ def package(tiny_image, tmp_path_factory):
 
 def install_options(package):
     """Return the options of `scripts/fresh` that copy the package, and the shell command that installs it."""
-    install = "DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends"
-    return ["--copy", package], f"apt-get update -q && {install} /srv/{package.name}"
+    return ["--copy", package], f"apt-get update -q && {INSTALL} /srv/{package.name}"
+
+
+def connect_options(switch):
+    """Return the options of `scripts/fresh` that connect the machine to a switch, and the command that addresses it."""
+    run("ip", "-n", switch.namespace, "tuntap", "add", "vm0", "mode", "tap")
+    run("ip", "-n", switch.namespace, "link", "set", "vm0", "master", "br0", "up")
+    return ["--netns", switch.namespace], f"printf '{VM_NETWORK}' > /etc/systemd/network/00-lab.network"
+
+
+@pytest.fixture
+def lan():
+    """Provide a switch whose router serves DHCP and knows one name."""
+    options = [
+        "--keep-in-foreground", "--conf-file=/dev/null", "--pid-file=", "--leasefile-ro", "--no-resolv", "--no-hosts",
+        "--dhcp-range=10.77.0.150,10.77.0.199", "--host-record=printer.lan.example,192.0.2.9", "--local=/example/",
+    ]  # fmt: skip
+    with (
+        contextlib.closing(Switch(f"n0d13{os.getpid()}")) as switch,
+        subprocess.Popen(["ip", "netns", "exec", switch.namespace, "dnsmasq", *options]) as router,
+    ):
+        yield switch
+        router.terminate()
+
+
+def test_the_readme_launches_a_debian_guest_under_kvm_and_the_host_keeps_its_dns_on_the_lan(lan):
+    connect, address = connect_options(lan)
+    before = (  # systemd-resolved comes last, because it replaces the tree's resolv.conf.
+        f"scripts/demo --prepare && {INSTALL} mmdebstrap e2fsprogs && nova0 image build debian --output /srv && "
+        f"tests/vm/debian13_quiet.sh /srv/debian.qcow2 && {address} && {INSTALL} systemd-resolved"
+    )
+    words = ["--vm", *connect, "--before", before, "tests/vm/debian13_journey.sh", ROUTER]
+    assert subprocess.run([FRESH, *words], check=False).returncode == 0
 
 
 @pytest.mark.parametrize("firewall", ["none", "ufw"])

@@ -14,8 +14,8 @@ import pytest
 
 from tests.operations.cases import LIVE
 from tests.operations.client import HOST
-from tests.vm.hosts import Switch, run
-from tests.vm.test_debian13 import FRESH, install_options, package  # noqa: F401 - a fixture
+from tests.vm.hosts import Switch
+from tests.vm.test_debian13 import FRESH, VM_ADDRESS, connect_options, install_options, package  # noqa: F401
 from tests.vm.test_operations import RealCloud
 from tests.vm.test_three_hosts import Lab
 from tests.waiting import wait_until
@@ -23,8 +23,7 @@ from tests.waiting import wait_until
 pytestmark = [pytest.mark.root, pytest.mark.long]
 TRIXIE = os.environ | {"NOVA0_FRESH_SUITE": "trixie", "NOVA0_FRESH_KEEP_CLOUD": "yes"}
 FIRMWARE_PACKAGES = " ovmf swtpm swtpm-tools"
-VM_ADDRESS, VM_PORT = "10.77.0.100", 9000
-VM_NETWORK = rf"[Match]\nName=en*\n[Network]\nAddress={VM_ADDRESS}/24\nGateway=10.77.0.1\n"
+VM_PORT = 9000
 # The machine powers off when this script ends, which a connection to VM_PORT triggers.
 VM_SCRIPT = rf"""
 mkdir -p /etc/nova0
@@ -82,11 +81,10 @@ def tree_host(cloud, switch, package):  # noqa: F811
 @contextlib.contextmanager
 def confined_host(cloud, switch, package):  # noqa: F811
     """Join a host with systemd, the system's libvirtd and AppArmor. Its end fails after any AppArmor denial."""
-    run("ip", "-n", switch.namespace, "tuntap", "add", "vm0", "mode", "tap")
-    run("ip", "-n", switch.namespace, "link", "set", "vm0", "master", "br0", "up")
+    connect, address = connect_options(switch)
     copy, install = install_options(package)
-    before = f"{install}{FIRMWARE_PACKAGES} && printf '{VM_NETWORK}' > /etc/systemd/network/00-lab.network"
-    words = [FRESH, "--vm", "--netns", switch.namespace, *copy, "--before", before]
+    before = f"{install}{FIRMWARE_PACKAGES} && {address}"
+    words = [FRESH, "--vm", *connect, *copy, "--before", before]
     with subprocess.Popen([*words, "sh", "-ec", VM_SCRIPT, cloud.nova0("token").split()[-1]]) as machine:
 
         def has_stopped():
