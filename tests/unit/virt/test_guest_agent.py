@@ -1,4 +1,4 @@
-"""Guest agents that are late or silent, played by a domain of our own: no real one can be made to be on cue."""
+"""Guest agents that are late or silent, played by a mock. tests/vm/test_stalled_agent.py has a real one."""
 
 from __future__ import annotations
 
@@ -24,6 +24,11 @@ class Silent(libvirt.libvirtError):
         return libvirt.VIR_ERR_AGENT_UNRESPONSIVE
 
 
+class TimedOut(libvirt.libvirtError):
+    def get_error_code(self):
+        return 112  # This is VIR_ERR_AGENT_COMMAND_TIMEOUT, which older bindings lack.
+
+
 @pytest.fixture
 def copy(monkeypatch, tmp_path):
     """`copy(thaws)`: of a guest that does not answer its freeze, and its thaws like that. How many it was sent."""
@@ -46,9 +51,10 @@ def test_a_guest_that_freezes_late_is_thawed_when_it_answers_again(copy):
     assert copy([Silent("")] * 4 + [1]) == 5
 
 
-def test_of_one_that_never_answers_its_user_learns_what_to_do(copy):
+@pytest.mark.parametrize("error", [Silent, TimedOut])
+def test_of_one_that_never_answers_its_user_learns_what_to_do(copy, error):
     with pytest.raises(DriverError, match="may have frozen the file systems: reboot"):
-        copy(Silent(""))
+        copy(error(""))
 
 
 def test_an_image_that_requires_quiescing_is_not_copied_without(copy):

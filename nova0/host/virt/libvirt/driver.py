@@ -136,6 +136,7 @@ class LibvirtDriver(Driver):
         self._pci = pci_options.load()
         self._placing = RLock()  # two guests at once would find the same processors or PCI devices free
         self._slow = BoundedSemaphore(3)  # for calls that a guest can drag out: libvirtd takes five at a time
+        self._sent_freeze: dict[str, bool] = {}
         self.notes: list[str] = []
         self._capabilities: guest_xml.HostCapabilities | None = None
         self._owner = ownership.ours()
@@ -372,7 +373,7 @@ class LibvirtDriver(Driver):
         return DomainConsoles(self.host, self.on_guest, self._owner.uid)
 
     def volumes(self) -> DomainVolumes:
-        return DomainVolumes(self.host, self._call, self.on_guest, self._slow)
+        return DomainVolumes(self.host, self._call, self.on_guest, self._slow, self._sent_freeze)
 
     def clones(self) -> GuestClones:
         from nova0.host.virt.libvirt.instant.clones import DomainClones

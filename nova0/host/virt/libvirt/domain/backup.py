@@ -35,11 +35,14 @@ def copy(
     `abort` is due."""
     wait_for_end(on_domain, check)  # A job may have been aborted just now.
     copies.make_empty(target, on_domain(lambda domain: domain.blockInfo(ROOT)[0]), owner)
+    with slow:
+        has_agent = on_domain(guest_agent.answers)
     try:
         with slow:
-            on_domain(lambda domain: _begin(domain, target, must_quiesce))
+            on_domain(lambda domain: _begin(domain, target, has_agent, must_quiesce))
     finally:
-        see_thawed(on_domain, slow, check)
+        if has_agent:
+            see_thawed(on_domain, slow, check)
     wait_for_success(on_domain, check)
 
 
@@ -77,18 +80,19 @@ def see_thawed(on_domain: OnDomain, slow: AbstractContextManager[Any], check: Ca
     raise DriverError("the guest agent does not answer, and may have frozen the file systems: reboot the server")
 
 
-def _begin(domain: Any, target: Path, must_quiesce: bool) -> None:
+def _begin(domain: Any, target: Path, has_agent: bool, must_quiesce: bool) -> None:
     backup = ET.Element("domainbackup", mode="push")
     disk = ET.SubElement(ET.SubElement(backup, "disks"), "disk", name=ROOT, type="file")
     ET.SubElement(disk, "target", file=str(target))
     ET.SubElement(disk, "driver", type="qcow2")
     try:
-        if not guest_agent.freeze(domain) and must_quiesce:
+        if not (has_agent and guest_agent.freeze(domain)) and must_quiesce:
             raise DriverError("the image sets os_require_quiesce, but no guest agent answers: stop the server first")
         text = ET.tostring(backup, encoding="unicode")
         domain.backupBegin(text, None, libvirt.VIR_DOMAIN_BACKUP_BEGIN_REUSE_EXTERNAL)
     finally:
-        guest_agent.thaw(domain)
+        if has_agent:
+            guest_agent.thaw(domain)
 
 
 def _under_way(domain: Any) -> bool:

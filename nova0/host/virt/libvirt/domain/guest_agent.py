@@ -12,6 +12,7 @@ from nova0.objects.errors import DriverError
 
 LOG = logging.getLogger(__name__)
 TIMEOUT_S = 20  # libvirt's own is for ever
+ERR_AGENT_COMMAND_TIMEOUT = 112  # Since version 11.2, libvirt has this code for a command without a reply.
 
 
 def set_password(domain: Any, user: str, password: str) -> None:
@@ -25,6 +26,19 @@ def set_password(domain: Any, user: str, password: str) -> None:
     except libvirt.libvirtError as error:
         why = str(error).replace(password, "...")[:300]
         raise DriverError(f"{why}: check that qemu-guest-agent runs in the guest") from None
+
+
+def answers(domain: Any) -> bool:
+    """Return whether an agent replies to a harmless command. One that does not must not be asked to freeze."""
+    try:
+        if not _prepared(domain):
+            return False
+        domain.getTime()
+    except libvirt.libvirtError as error:
+        if _is_silence(error):
+            LOG.info("%s is copied without quiescing: its guest agent does not answer", domain.name())
+            return False
+    return True
 
 
 def freeze(domain: Any) -> bool:
@@ -42,9 +56,13 @@ def thaw(domain: Any) -> bool:
         if _prepared(domain):
             domain.fsThaw()
     except libvirt.libvirtError as error:  # else there is none, it refuses, or the guest does not run
-        silent = error.get_error_code() in (libvirt.VIR_ERR_AGENT_UNRESPONSIVE, libvirt.VIR_ERR_AGENT_UNSYNCED)
-        return not (silent and "state='connected'" in domain.XMLDesc())
+        return not (_is_silence(error) and "state='connected'" in domain.XMLDesc())
     return True
+
+
+def _is_silence(error: libvirt.libvirtError) -> bool:
+    codes = libvirt.VIR_ERR_AGENT_UNRESPONSIVE, libvirt.VIR_ERR_AGENT_UNSYNCED, ERR_AGENT_COMMAND_TIMEOUT
+    return error.get_error_code() in codes
 
 
 def _prepared(domain: Any) -> bool:

@@ -28,12 +28,17 @@ RECONNECT_TIMEOUT_S, RECONNECT_POLL_S = 10.0, 0.05
 
 @dataclass
 class DomainVolumes(GuestVolumes):
-    """`call` and `on_guest` are the driver's; `slow` is held for calls that a guest can drag out."""
+    """`call` and `on_guest` are the driver's; `slow` is held for calls that a guest can drag out.
+
+    Between `freeze` and `thaw`, `sent_freeze` says whether the guest's agent was really asked. A guest that is not in
+    it may have been frozen before this process started.
+    """
 
     host: str
     call: Callable[[str, Callable[[Any], Any]], Any]
     on_guest: Callable[[str, str, Callable[[Any], Any]], Any]
     slow: AbstractContextManager[Any]
+    sent_freeze: dict[str, bool]
 
     def mirrors(self) -> BlockCopies:
         return BlockCopies(self.host, self.on_guest, self.slow, give_key)
@@ -118,10 +123,13 @@ class DomainVolumes(GuestVolumes):
 
     def freeze(self, uuid: str) -> bool:
         with self.slow:
-            return bool(self.on_guest("freezing", uuid, guest_agent.freeze))
+            has_agent = self.on_guest("freezing", uuid, guest_agent.answers)
+            self.sent_freeze[uuid] = has_agent or self.sent_freeze.get(uuid, False)
+            return bool(has_agent and self.on_guest("freezing", uuid, guest_agent.freeze))
 
     def thaw(self, uuid: str) -> None:
-        backup.see_thawed(partial(self.on_guest, "thawing", uuid), self.slow, lambda: None)
+        if self.sent_freeze.pop(uuid, True):
+            backup.see_thawed(partial(self.on_guest, "thawing", uuid), self.slow, lambda: None)
 
 
 def give_key(conn: Any, attachment_id: str, source: VolumeSource) -> None:
