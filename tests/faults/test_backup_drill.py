@@ -96,8 +96,6 @@ def test_a_backup_is_put_back_while_the_cloud_runs_and_on_a_new_machine(cloud, t
     [other] = set(stores.KINDS) - {stores.kind()}
     cloud.keep_store_in(stores.location(tmp_path / "second", other, "template0"))
     cloud.drill("restore.md", "new machine")
-    hosts = lambda: admin("GET", "/v2.1/os-services?binary=nova-compute")["services"]  # noqa: E731
-    wait_until(lambda: hosts()[0]["state"] == "up", "the host is back under its new key")
     cloud.boot(demo, "new")  # by the token of before
     assert cloud.servers() == ["kept", "new"]
     make_encrypted_volume()

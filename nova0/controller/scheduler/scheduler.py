@@ -96,13 +96,14 @@ class Scheduler:
 
         Such a host has connected but not reported its capacity, or has sent no heartbeat since the controller's recent
         start. The answer uses the hosts as that selection saw them, because one may have arrived in the meantime.
+        The controller's own host is expected even if it has left, because it does so briefly when the key changes.
         """
         now, seen = time.monotonic(), self.host_states.last_seen_alive()
         unreported = self._liveness.alive() - seen.keys()
         self._unreported_since = {host: self._unreported_since.get(host, now) for host in unreported}
         is_expected = any(now - since < FIRST_REPORT_TIMEOUT_S for since in self._unreported_since.values())
         if not is_expected and now - self._started <= CONF.scheduler.gathering_s:
-            down = {one.host for one in self._liveness.all() if one.status in GONE}
+            down = {one.host for one in self._liveness.all() if one.status in GONE and not one.is_own}
             is_expected = not seen or any(not is_alive and host not in down for host, is_alive in seen.items())
         if is_expected:
             self.views()  # A custom driver may never read the hosts.

@@ -255,3 +255,13 @@ def test_a_server_stays_in_build_while_a_reachable_host_is_slow_to_start_it(clou
     monkeypatch.setattr(Boot, "settle", lambda self: RetryAfter(seconds=600))
     cloud.host("lab1")
     assert cloud.settled(cloud.boot()).vm_state == state
+
+
+def test_a_boot_after_the_start_waits_for_the_controllers_own_host_while_it_changes_its_key(cloud, monkeypatch):
+    """The controller revokes the machine's old key first, so the host counts as having left for up to a second."""
+    scheduler = cloud.controller.scheduler
+    cloud.host("ctl").bus.stop()
+    wait_until(lambda: cloud.controller.liveness.is_down("ctl"))
+    gathering = scheduler.still_gathering
+    monkeypatch.setattr(scheduler, "still_gathering", lambda: (gathering(), ScriptedHost(cloud.net, "ctl").join())[0])
+    assert cloud.settled(cloud.boot()).host == "ctl"
