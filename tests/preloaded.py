@@ -4,6 +4,7 @@ Importing takes most of a process's start-up time, and the tests start hundreds 
 share the servers, which exit with the run. A forked process runs the real command line with its own environment.
 """
 
+import gc
 import hashlib
 import importlib
 import json
@@ -131,6 +132,9 @@ def _serve(path, owner, name):
     for module in ("nova0.cli.main", "nova0.cli.machine.settings", "nova0.cli.cluster.host_names"):
         importlib.import_module(module)
     importlib.import_module("nova0.processes.lifecycle")._load(name)
+    if name == "controller":
+        importlib.import_module("nova0.controller.api.application").load()
+    gc.freeze()  # A collection in a fork would otherwise read, and so copy, all of these objects.
     listener, run = _socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET), os.pidfd_open(owner)
     listener.bind(f"{path}.new")
     listener.listen(64)

@@ -19,6 +19,7 @@ from pathlib import Path
 import gevent
 import pytest
 
+from nova0.cli.machine import processes
 from tests.ports import free_port
 from tests.waiting import wait_until
 
@@ -65,8 +66,12 @@ class Box:
         return self.run("up", "--fake", "--daemon", "--port", str(self.port), "--host", self.name, *words, **more)
 
     def away(self) -> None:
-        """Whatever it is, nothing of it is left."""
-        if (self.state / "role.json").exists() and "controller" not in (self.state / "role.json").read_text():
+        """Stop the machine, and remove whatever it has created outside the test's directory."""
+        role = (self.state / "role.json").read_text() if (self.state / "role.json").exists() else ""
+        settings = role + json.dumps(self.environment)
+        if '"NOVA0_COMPUTE_DRIVER": "fake"' in settings and "VOLUME_BACKENDS" not in settings:
+            processes.stop(self.state)  # The fake drivers create nothing else, and the commands below are expensive.
+        elif role and "controller" not in role:
             self.run("leave", "--purge", "--without-controller", "--delete-volumes", "--yes", code=None)
         else:
             self.run("destroy", "--purge", "--force", "--yes", code=None)
