@@ -190,7 +190,13 @@ class Cloud:
                 else None
             )
 
-        found = wait_until(look, f"server {server} has come to rest", timeout_s=3 * timeout_s)[0]
+        def state() -> str:
+            operations = self._query("SELECT * FROM operation WHERE finished_at IS NULL")
+            log = (self.controller.state / "controller.log").read_text()
+            problems = [line for line in log.splitlines() if " INFO " not in line]
+            return "\n".join([f"server {server} has come to rest", *map(str, operations), *problems[-60:]])
+
+        found = wait_until(look, state, timeout_s=3 * timeout_s)[0]
         return None if found == "gone" else found
 
     def guests(self) -> dict[str, list[str]]:
