@@ -77,6 +77,14 @@ def test_the_signer_changes_under_calls_and_the_old_one_signs_nobody_in(lab):
     assert msgspec.msgpack.decode(lab.main.stores.adoption.body)[4] == new
 
 
+def test_the_host_on_the_controllers_machine_gets_the_new_certificate_and_a_newcomer_accepts_it(lab):
+    beside = host(lab, "lab0")
+    all_up(lab.main, beside)
+    assert rotated(lab)["dropped"]
+    assert beside.identity.certificate.signer == keys.public_of(lab.main.identity.signer())
+    all_up(lab.main, beside, host(lab))
+
+
 @pytest.mark.design("X3")
 def test_with_a_member_away_the_old_signer_counts_until_it_is_back(lab):
     one, two = host(lab), host(lab, "lab2")

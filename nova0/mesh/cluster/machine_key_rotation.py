@@ -157,15 +157,11 @@ class MachineKeyRotation:
             except (OSError, MeshError) as error:
                 LOG.warning("%s: cannot reload the identity from disk: %s", self._this.node, error)
 
-    def noticed(self) -> None:
-        """What is on disk now, this process wrote."""
-        self._stamp = self._look()
-
     def follow(self) -> bool:
         """Take up key and certificate as they are on disk. True if the key is another."""
         this = self._this
+        self._stamp = self._look()  # This comes first, so that a change during the read is not missed.
         fresh = identity.load(self._folder)
-        self._stamp = self._look()
         old, before = this.identity.certificate, this.identity.chain.certificate
         this.identity.take(fresh)
         if fresh.certificate.key == old.key:

@@ -222,7 +222,7 @@ class SignerRotation:
         """A newer root or set, if it is. Raises JoinRefused, OSError."""
         this = self._this
         if this.identity.adopt(trust):
-            self._key_rotation.noticed()
+            self._key_rotation.look()  # Another process of this machine may have written a new certificate, too.
             self.settle()
 
     def settle(self) -> None:
