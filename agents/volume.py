@@ -77,6 +77,9 @@ class VolumeAgent(VolumeAPI):
     def volume_copies(self, after: str | None) -> list[VolumeCopy]:
         return inventory.volumes(self._volumes, after)
 
+    def snapshots(self, volume: Volume) -> list[str]:
+        return self._volumes.snapshots(volume)
+
     def begin_capture(self, volume: Volume, capture_id: str, bitmaps: Bitmaps) -> None:
         self._machine.captures.begin(capture_id, partial(sources.volume, self._volumes, volume, bitmaps))
 

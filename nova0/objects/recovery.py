@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from nova0.objects.fields import Word
+from nova0.objects.fields import Uuid, Word
 from nova0.objects.host import GuestInfo
 from nova0.objects.instance import Instance
 from nova0.objects.volume import Export, Volume
@@ -32,12 +32,13 @@ class VolumeCopy(msgspec.Struct, frozen=True, kw_only=True):
 
 ServerCopies = Annotated[list[ServerCopy], msgspec.Meta(max_length=PAGE_SIZE)]
 VolumeCopies = Annotated[list[VolumeCopy], msgspec.Meta(max_length=PAGE_SIZE)]
+SnapshotIds = Annotated[list[Uuid], msgspec.Meta(max_length=65536)]  # This is the limit of qcow2.
 
 
 class Difference(msgspec.Struct, kw_only=True):
     """One way in which the store and the hosts disagree. `applied` means that the store was updated."""
 
-    kind: Literal["server", "volume", "host"]
+    kind: Literal["server", "volume", "snapshot", "host"]
     id: str
     name: str
     state: Literal["moved", "changed", "new", "missing", "conflict", "busy", "unreachable"]

@@ -7,7 +7,7 @@ from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SHORT, Surface, c
 from nova0.objects.backup import Bitmaps
 from nova0.objects.fields import Name, Size, Uuid
 from nova0.objects.image import ImageRef
-from nova0.objects.recovery import VolumeCopies
+from nova0.objects.recovery import SnapshotIds, VolumeCopies
 from nova0.objects.volume import CopyFormat, Export, PublicKey, Source, Targets, Volume, VolumeKey
 
 
@@ -97,6 +97,10 @@ class VolumeAPI(Surface):
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def volume_copies(self, after: Uuid | None) -> VolumeCopies:  # type: ignore[empty-body]
         """Return the next page of this host's volumes. An empty page ends the list."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
+    def snapshots(self, volume: Volume) -> SnapshotIds:  # type: ignore[empty-body]
+        """Return the IDs of the volume's snapshots. Raises NotSupported, and never Stale."""
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
     def begin_capture(self, volume: Volume, capture_id: Uuid, bitmaps: Bitmaps) -> None:

@@ -17,9 +17,9 @@ def cloud(tmp_path_factory):
         yield made
 
 
-def data_findings(machine):
+def data_findings(machine, subject="data files"):
     findings = json.loads(machine.run("doctor", "--fake", "--json", code=None).stdout)
-    return [(one["level"], one["found"]) for one in findings if one["subject"] == "data files"]
+    return [(one["level"], one["found"]) for one in findings if one["subject"] == subject]
 
 
 def test_lost_data_is_named_until_it_is_deleted(cloud, tmp_path):
@@ -70,6 +70,32 @@ def test_lost_data_is_named_until_it_is_deleted(cloud, tmp_path):
     assert stores.sql(cloud.store, "SELECT objects, size FROM s3_bucket") == [(3, 14)]
     cloud.admin.ask("DELETE", "image", f"/images/{image}")
     assert [level for level, _ in data_findings(machine)] == ["ok"]
+
+
+def test_doctor_reports_a_lost_volume_and_snapshot_until_they_are_deleted(cloud, tmp_path):
+    machine, admin = cloud.machine, cloud.admin
+
+    def create(kind, **values):
+        id = admin.post("block-storage", f"/{kind}s", {kind: values})[kind]["id"]
+        wait_until(lambda: admin.get("block-storage", f"/{kind}s/{id}")[kind]["status"] == "available")
+        return id
+
+    def delete(kind, id):
+        admin.ask("DELETE", "block-storage", f"/{kind}s/{id}")
+        wait_until(lambda: id not in str(admin.get("block-storage", f"/{kind}s")))
+
+    volume = create("volume", size=1, name="scratch")
+    snapshot = create("snapshot", volume_id=create("volume", size=1), name="monday")
+    machine.run("backup", "--no-images", str(tmp_path / "n.tar"))
+    delete("volume", volume)
+    delete("snapshot", snapshot)
+    machine.run("restore", str(tmp_path / "n.tar"), "--yes")
+    assert "snapshot monday: has no data in volume" in machine.run("store", "accept").stdout
+    [(level, text)] = data_findings(machine, "missing data")
+    assert (level, text) == ("warning", "no host has the data of volume scratch, snapshot monday")
+    delete("volume", volume)
+    delete("snapshot", snapshot)
+    assert not data_findings(machine, "missing data")
 
 
 def test_adopted_servers_and_volumes_keep_what_only_the_database_knew(cloud, tmp_path, monkeypatch):

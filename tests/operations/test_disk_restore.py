@@ -11,7 +11,7 @@ from nova0.cli.backups.repository import Repository
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
 from nova0.controller.hosts import retry
-from nova0.controller.recovery import inventory
+from nova0.controller.recovery import inventory, missing
 from nova0.host.backup import captures, sources
 from nova0.mesh.errors import MeshError
 from nova0.objects.backup import Bitmaps
@@ -121,7 +121,10 @@ def test_the_servers_of_a_dead_host_are_restored_once_it_is_fenced_and_its_copie
     with pytest.raises(MeshError, match=f"nova0 fence {host}"):
         restore(world, repository)
     world.fence(host)
+    differences(world, apply=True)
+    assert len(world.store.read(missing.titles)) == 2
     assert restore(world, repository) == {volume: None, server: None}
+    assert not world.store.read(missing.titles)
     assert world.show(server)["status"] == "ACTIVE" and world.show(server)[HOST] != host
     world.heal()
     world.compare()

@@ -3,8 +3,10 @@
 import msgspec
 import pytest
 
-from nova0.controller.recovery import inventory
+from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.recovery import inventory, missing
 from nova0.host.operations import adopt
+from nova0.host.volumes.fake import FakeVolumeDriver
 from nova0.mesh.errors import BadArguments
 from tests.operations import checker
 from tests.operations.cases import CASES, LIVE
@@ -216,6 +218,49 @@ def test_a_guest_that_has_the_address_of_a_deleted_server_is_adopted_once_that_i
     assert world.do(old, "forceDelete")["status"] == "gone"
     assert outcomes(accept(world, adopt=True)) == {new: ("new", True)}
     assert_consistent(world)
+
+
+def volume_snapshots(world, volume, *names):
+    made = []
+    for name in names:
+        answer = world.request("POST", "/volume/v3/snapshots", {"snapshot": {"volume_id": volume, "name": name}})
+        made.append(answer.json()["snapshot"]["id"])
+        world.wait_idle()
+    return made
+
+
+def test_a_snapshot_that_its_host_no_longer_has_is_named_with_its_image_and_gets_the_status_error(world):
+    gone, kept = volume_snapshots(world, world.new_volume(), "gone", "kept")
+    restore = snapshot(world)
+    assert world.request("DELETE", f"/volume/v3/snapshots/{gone}").ok
+    restore()
+    mapping = {"block_device_mapping": f'[{{"snapshot_id": "{gone}"}}]'}
+    world.store.write(lambda: ImageRow.change({"id": world.image}, properties=mapping))
+    assert outcomes(differences(world)) == {gone: ("missing", False)}
+    found = accept(world)
+    assert outcomes(found) == {gone: ("missing", True)} and f"image {world.image} needs it" in found[gone].detail
+    assert dict(world.sql("SELECT id, status FROM volume_snapshot")) == {gone: "error", kept: "available"}
+    assert outcomes(accept(world)) == {gone: ("missing", False)}
+    assert world.store.read(missing.titles) == ["snapshot gone"]
+
+
+def test_the_snapshots_of_a_pool_that_cannot_list_them_are_reported_as_not_compared(world, monkeypatch):
+    [id] = volume_snapshots(world, world.new_volume(), "kept")
+    monkeypatch.delattr(FakeVolumeDriver, "snapshots")
+    found = accept(world)
+    assert outcomes(found) == {id: ("unreachable", False)} and "cannot list snapshots" in found[id].detail
+    assert world.sql("SELECT status FROM volume_snapshot") == [("available",)]
+
+
+def test_a_missing_server_is_remembered_while_its_host_does_not_answer(world):
+    server = world.boot(host="lab1", name="web")
+    restore = snapshot(world)
+    world.do(server, "forceDelete")
+    restore()
+    assert accept(world)[server].state == "missing"
+    world.kill("lab1")
+    assert server not in differences(world, apply=True)
+    assert world.store.read(missing.titles) == ["server web"]
 
 
 def test_a_hosts_record_cannot_attach_the_volume_of_another_project(world):

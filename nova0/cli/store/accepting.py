@@ -20,7 +20,8 @@ HINTS = {
     "new": "`nova0 store accept --adopt` adds resources that are newer than the database. Until then, they may have no "
     "network access.",
     "conflict": "All copies are kept. --choose ID@HOST selects one, and --discard ID@HOST deletes an unused one.",
-    "missing": "Missing resources were lost or deleted after the backup. `nova0 restore DIR --disks` restores them.",
+    "missing": "Missing resources were lost or deleted after the backup. `nova0 restore DIR --disks` restores servers "
+    "and volumes.",
     "unreachable": "Run this command again when all hosts are reachable.",
 }
 

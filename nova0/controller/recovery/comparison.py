@@ -9,7 +9,7 @@ from nova0.controller.conductor.operation import OperationContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow
 from nova0.controller.errors import ApiError
-from nova0.controller.recovery import adoption, differences, kept_copies, volume_rows
+from nova0.controller.recovery import adoption, differences, kept_copies, lost_snapshots, missing, volume_rows
 from nova0.controller.recovery.differences import Finding
 from nova0.controller.recovery.inventory import Inventory
 from nova0.controller.volume.tables import VolumeRow
@@ -32,6 +32,8 @@ def compare(context: OperationContext, *, apply: bool, adopt: bool, choose: Coll
         raise BadArguments(f"{min(unknown)} is not a conflicting copy: `nova0 store accept --dry-run` lists them")
     if any(len(copies) > 1 for copies in chosen):
         raise BadArguments("choose only one copy of each server or volume")
+    lost = {one.difference.id for one in findings if one.difference.state == "missing"}
+    findings += lost_snapshots.find(context, inventory, lost)
     if apply:
         for finding in findings:
             if finding.update and (adopt or not finding.is_optional):
@@ -43,6 +45,9 @@ def compare(context: OperationContext, *, apply: bool, adopt: bool, choose: Coll
                     finding.difference.error = error.message
             if finding.difference.kind == "server" and finding.difference.state != "new":
                 store.write(partial(_keep_other_copies, inventory, finding.difference.id))
+        shown = [one.difference for one in findings]
+        is_complete = not inventory.failed and all(one.state not in ("busy", "unreachable") for one in shown)
+        store.write(partial(missing.record, shown, is_complete=is_complete))
         updated = {one.difference.id for one in findings if one.difference.applied}
         for volume_id in list(inventory.volumes):
             store.write(partial(volume_rows.follow_exports, inventory, volume_id, updated))

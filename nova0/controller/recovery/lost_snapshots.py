@@ -1,11 +1,23 @@
-"""Finds the volume snapshots of a backup that no longer exist. Hosts do not report their snapshots."""
+"""Finds the volume snapshots that a restored database lists, but that no longer exist."""
 
 from __future__ import annotations
 
+from collections import defaultdict
+from collections.abc import Collection
+from functools import partial
+
+from nova0.controller.conductor.operation import OperationContext
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.ec2 import image_mappings
+from nova0.controller.errors import Conflict
+from nova0.controller.recovery.differences import Finding
+from nova0.controller.recovery.inventory import Inventory
+from nova0.controller.volume import work
 from nova0.controller.volume.tables import VolumeSnapshotRow
+from nova0.mesh.errors import MeshError, UnknownMethod
+from nova0.objects.recovery import Difference
+from nova0.rpcapi.volume import VolumeAPI
 
 
 def mark(replaced: Connection) -> list[str]:
@@ -17,9 +29,58 @@ def mark(replaced: Connection) -> list[str]:
     lost = [row.id for row in VolumeSnapshotRow.where("status = 'available' ORDER BY id") if row.id not in kept]
     for id in lost:
         VolumeSnapshotRow.change({"id": id}, status="error")
+    images = _images_by_snapshot()
     return [f"the data of volume snapshot {id} is missing, because it was deleted after the backup" for id in lost] + [
-        f"image {image.id} needs the missing volume snapshot {one['snapshot_id']}"
-        for image in ImageRow.where("deleted_at IS NULL ORDER BY id")
-        for one in image_mappings.of_image(image)
-        if one["snapshot_id"] in lost
+        f"image {image} needs the missing volume snapshot {id}" for id in lost for image in images[id]
     ]
+
+
+def find(context: OperationContext, inventory: Inventory, missing_volumes: Collection[str]) -> list[Finding]:
+    """Ask the hosts of all volumes that have snapshots, and return a finding for each snapshot that none of them has.
+
+    The snapshots of a missing volume keep their status, because a fenced host may return with that volume."""
+    by_volume = defaultdict(list)
+    for row in context.store.read(lambda: VolumeSnapshotRow.where("status IN ('available', 'error') ORDER BY id")):
+        by_volume[row.volume_id].append(row)
+    images, found = context.store.read(_images_by_snapshot), []
+    for volume_id, rows in by_volume.items():
+        copies = inventory.volumes.get(volume_id, [])
+        if not copies and volume_id not in missing_volumes:
+            continue  # The comparison already names the host that has not answered.
+        absent, failure = {row.id for row in rows}, ""
+        for host, copy in copies:
+            try:
+                absent -= set(context.bus.stub(VolumeAPI, host).snapshots(copy.volume))
+            except UnknownMethod:
+                failure = f"{host} runs an older release of nova0, so upgrade it"
+            except MeshError as error:
+                failure = error.message
+        if context.store.read(partial(inventory.is_busy, volume_id)):
+            continue
+        for row in (row for row in rows if row.id in absent):
+            shown = partial(Difference, kind="snapshot", id=row.id, name=row.name or "")
+            if failure:
+                found.append(Finding(shown(state="unreachable", detail=f"was not compared: {failure}")))
+                continue
+            detail = "; ".join(
+                [f"has no data in volume {volume_id}", *(f"image {id} needs it" for id in images[row.id])]
+            )
+            update = partial(_set_error, inventory, row.id) if copies and row.status == "available" else None
+            found.append(Finding(shown(state="missing", detail=detail), update))
+    return found
+
+
+def _set_error(inventory: Inventory, id: str) -> list[str]:
+    row = VolumeSnapshotRow.one("id", id)
+    if row is None or inventory.is_busy(row.volume_id):
+        raise Conflict("An operation has started in the meantime. Run the command again.")
+    work.change(row, status="error")
+    return ["its status is now error"]
+
+
+def _images_by_snapshot() -> dict[str, list[str]]:
+    found = defaultdict(list)
+    for image in ImageRow.where("deleted_at IS NULL ORDER BY id"):
+        for one in image_mappings.of_image(image):
+            found[one["snapshot_id"]].append(image.id)
+    return found

@@ -18,7 +18,7 @@ from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import ApiError
 from nova0.controller.hosts import deferred_calls
 from nova0.controller.network import facade as networks
-from nova0.controller.recovery import port_rows, server_rows, volume_rows
+from nova0.controller.recovery import missing, port_rows, server_rows, volume_rows
 from nova0.controller.recovery.inventory import Inventory
 from nova0.controller.volume import attachments, snapshots, work
 from nova0.controller.volume.encryption import keys
@@ -114,6 +114,7 @@ def _if_lost(context: OperationContext, kind: Kind, id: str, begin: Callable[[],
             raise RecoveryRefused(f"the {kind} exists, and a restore never overwrites it")
         if inventory.is_busy(id):
             raise RecoveryRefused(f"an operation on the {kind} is in progress: try again when it has ended")
+        missing.forget(id)
         return begin()
 
     try:

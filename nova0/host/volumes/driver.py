@@ -12,6 +12,7 @@ from nova0.drivers.findings import Finding, Look
 from nova0.host.disk.ownership import Owner
 from nova0.host.volumes.credentials import Credentials
 from nova0.objects.backup import Bitmaps
+from nova0.objects.errors import NotSupported
 from nova0.objects.host import Trouble
 from nova0.objects.image import ImageRef
 from nova0.objects.volume import CopyFormat, Export, Pool, Source, Targets, Volume
@@ -117,6 +118,10 @@ class VolumeDriver(ABC):
 
     @abstractmethod
     def delete_snapshot(self, volume_id: str, snapshot_id: str) -> None: ...
+
+    def snapshots(self, volume_id: str) -> set[str]:
+        """Return the IDs of a volume's snapshots, which `nova0 store accept` compares with the database."""
+        raise NotSupported(f"the driver of the pool {self.backend} cannot list snapshots")
 
     @abstractmethod
     def revert(self, volume: Volume, snapshot_id: str, check: Check) -> None:

@@ -80,6 +80,9 @@ class FakeVolumeDriver(VolumeDriver):
         self.volumes[volume_id].snapshots.add(snapshot_id)
         self._keep(volume_id)
 
+    def snapshots(self, volume_id: str) -> set[str]:
+        return set(self.volumes[volume_id].snapshots)
+
     def delete_snapshot(self, volume_id: str, snapshot_id: str) -> None:
         self.volumes[volume_id].snapshots.discard(snapshot_id)
         self._keep(volume_id)

@@ -14,7 +14,7 @@ from gevent.event import Event
 from msgspec.structs import replace
 
 from nova0.host.guests.locks import Locks
-from nova0.host.volumes.driver import GIB, Check, Image, Machine, VolumeDriver
+from nova0.host.volumes.driver import CAPTURE_SNAPSHOT, GIB, Check, Image, Machine, VolumeDriver
 from nova0.host.volumes.encryption import container
 from nova0.host.volumes.offered import Offered
 from nova0.host.volumes.records import Record, Records
@@ -85,6 +85,11 @@ class Volumes:
                 return bool(driver.size_of(volume.id))
             record = self.records.get(volume.id)
             return record is not None and record.state == "whole"
+
+    def snapshots(self, volume: Volume) -> list[str]:
+        """Return the IDs of a volume's snapshots. Raise VolumeError if its pool is unavailable."""
+        with self._errors(volume):
+            return sorted(self._driver(volume).snapshots(volume.id) - {CAPTURE_SNAPSHOT})
 
     def exports(self, volume: Volume) -> tuple[Export, ...]:
         """Return a volume's exports. Raise VolumeError if its pool is unavailable."""

@@ -143,7 +143,9 @@ class BytesContract:
             clone = lab.create(2, source=Source(volume_id=volume.id))
             lab.api.snapshot(lab.next(volume), second)
             does(socket, "write -P 3 0 1M")
+            assert lab.api.snapshots(volume) == sorted([first, second])
             lab.api.delete_snapshot(lab.next(volume), second)
+            assert (lab.api.snapshots(volume), lab.api.snapshots(clone)) == ([first], [])
         volume = lab.next(volume, size_gb=2)
         lab.api.extend(volume)
         of_snapshot = lab.create(1, source=Source(volume_id=volume.id, snapshot_id=first))
@@ -167,6 +169,7 @@ class BytesContract:
             copy = fetched(lab, volume, "qcow2")
         other = lab.create(image=lab.images.add("copy", copy.read_bytes(), "qcow2"))
         lab.api.reimage(lab.next(volume), lab.images.add("another", b"\x07" * 512))
+        assert lab.api.snapshots(volume) == [snapshot_id]
         for one, pattern in ((other, "6 0 64k"), (volume, "7 0 512"), (volume, "0 512 1M")):
             with lab.attached(one) as socket:
                 does(socket, f"read -P {pattern}")

@@ -151,6 +151,10 @@ class FileVolumeDriver(VolumeDriver):
         file_server.call(os.link, disk, disk.with_name(f"{snapshot_id}.{copies.header_size(disk)}.snapshot"))
         slow_call(atomic_file.sync_folder, disk.parent)
 
+    def snapshots(self, volume_id: str) -> set[str]:
+        names = slow_call(os.listdir, self.folder / volume_id)  # Unlike a glob, this fails if the pool is not mounted.
+        return {name.partition(".")[0] for name in names if name.endswith(".snapshot")} - {MOMENT}
+
     def delete_snapshot(self, volume_id: str, snapshot_id: str) -> None:
         holders = self._holders(volume_id, snapshot_id)
         for holder in holders or [self._disk(volume_id)]:

@@ -238,6 +238,10 @@ class Volume:
             with self._opened(self._current()) as opened:
                 opened.create_snap(name)
 
+    def snapshots(self) -> list[str]:
+        names = (name for image in self.record.all("image").values() for name in self._snapshots(image))
+        return [name for name in names if not name.startswith(MOMENT)]
+
     def delete_snapshot(self, name: str) -> None:
         if image := self._holder(name):
             with self._opened(image) as opened:

@@ -134,6 +134,9 @@ class RbdVolumeDriver(VolumeDriver):
     def snapshot(self, volume_id: str, snapshot_id: str) -> None:
         self._change("snapshot", volume_id, name=snapshot_id)
 
+    def snapshots(self, volume_id: str) -> set[str]:
+        return msgspec.convert(self._ceph.ask("snapshots", volume_id), set[str])
+
     def delete_snapshot(self, volume_id: str, snapshot_id: str) -> None:
         self._change("delete_snapshot", volume_id, name=snapshot_id)
         self._remove_unused(volume_id)

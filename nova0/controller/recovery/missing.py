@@ -1,0 +1,49 @@
+"""Remembers the resources that the last `nova0 store accept` found missing, so that `nova0 doctor` can report them.
+
+Call these functions in a transaction."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.operation_tables import FactRow
+from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
+from nova0.objects.recovery import Difference
+
+FACT = "missing_resources"
+
+
+def record(found: Iterable[Difference], *, is_complete: bool) -> None:
+    """Save the missing resources. If a host has not answered, those of the previous comparison are kept too."""
+    kinds = {one.id: one.kind for one in found if one.state == "missing"}
+    _save(kinds if is_complete else _load() | kinds)
+
+
+def forget(id: str) -> None:
+    """Remove a resource that is being restored from the list."""
+    _save({other: kind for other, kind in _load().items() if other != id})
+
+
+def titles() -> list[str]:
+    """Return the kind and the name of each missing resource that has not been deleted since."""
+    found = []
+    for id, kind in _load().items():
+        if kind == "server":
+            rows = InstanceRow.where("uuid = ? AND deleted_at IS NULL", id, names=("name",))
+        else:
+            rows = (VolumeRow if kind == "volume" else VolumeSnapshotRow).where("id = ?", id, names=("name",))
+        found += [f"{kind} {row.name or id}" for row in rows]
+    return found
+
+
+def _load() -> dict[str, str]:
+    row = FactRow.one("name", FACT)
+    return row.value if row else {}
+
+
+def _save(kinds: dict[str, str]) -> None:
+    if kinds:
+        FactRow.put(name=FACT, value=kinds)
+    else:
+        FactRow.delete().where(FactRow.name == FACT).execute()
