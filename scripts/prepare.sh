@@ -74,17 +74,18 @@ unpack_package() {
     rm -rf "$download"
 }
 
-# Unpacks Debian 13's package $1 into the directory $2. It uses this machine's Debian mirror, with separate package lists.
-unpack_trixie_package() {
+# Unpacks the package $2 of the Debian suite $1 into the directory $3. It uses this machine's Debian mirror, with
+# separate package lists.
+unpack_from_suite() {
     apt_dir=$(mktemp -d)
     mkdir -p "$apt_dir/lists/partial"
     # shellcheck disable=SC2016
     mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | head -n 1)
-    echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror trixie main" > "$apt_dir/trixie.list"
+    echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $1 main" > "$apt_dir/suite.list"
     printf 'Dir::State::Lists "%s"; Dir::Etc::SourceList "%s"; Dir::Etc::SourceParts "-"; Dir::Cache "%s";\n' \
-        "$apt_dir/lists" "$apt_dir/trixie.list" "$apt_dir" > "$apt_dir/apt.conf"
-    (export APT_CONFIG="$apt_dir/apt.conf" && apt_patiently update && unpack_package "$1" "$2") ||
-        say "  could not download $1 from Debian 13"
+        "$apt_dir/lists" "$apt_dir/suite.list" "$apt_dir" > "$apt_dir/apt.conf"
+    (export APT_CONFIG="$apt_dir/apt.conf" && apt_patiently update && unpack_package "$2" "$3") ||
+        say "  could not download $2 from Debian's suite $1"
     rm -rf "$apt_dir"
 }
 

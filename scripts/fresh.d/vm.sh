@@ -3,6 +3,20 @@
 vm_packages=systemd,systemd-sysv,udev,dbus,apparmor,kmod,iproute2,procps,linux-image-cloud-amd64,initramfs-tools
 vm_packages=$vm_packages,libvirt-daemon-system,libvirt-clients,qemu-system-x86
 
+# With --slow-clock, the machine runs under the programs in this directory of the tree.
+emulator=/opt/emulator
+
+# fetch_emulator TREE: download libfaketime and the QEMU of Debian's backports, unless the tree has them already.
+fetch_emulator() {
+    [ -d "$1$emulator/qemu" ] && [ -d "$1$emulator/faketime" ] || run_in_tree sh -ec '
+        . scripts/prepare.sh
+        rm -rf "$0" && mkdir "$0"
+        unpack_package libfaketime "$0/faketime"
+        apt_patiently update
+        unpack_from_suite "$1-backports" qemu-system-x86 "$0/qemu"
+        [ -d "$0/qemu" ] && [ -d "$0/faketime" ]' "$emulator" "$suite" || fail "could not download the emulator"
+}
+
 # run_in_vm TREE CMD...: boot a copy of TREE, run CMD in it, and return the exit code of CMD.
 run_in_vm() {
     root=$1
@@ -67,11 +81,20 @@ UNIT
         devices="-device intel-iommu,intremap=on,caching-mode=on -device edu,addr=10.0"
         devices="$devices -device edu,addr=11.0,multifunction=on -device pci-testdev,addr=11.1"
     fi
+    qemu="qemu-system-x86_64 -cpu max -smp 2"
+    if [ -n "$slow_clock" ]; then
+        # With two CPUs, the emulator corrupts the machine's state after some minutes of a busy KVM guest. At the real
+        # rate, such a guest spends most of its time on timer interrupts, and its services time out. QEMU's own -icount
+        # cannot be used, because it then delivers some of the guest's interrupts twice.
+        echo '+0 x0.125' > "$root/etc/faketimerc"
+        qemu="env LD_PRELOAD=$emulator/faketime/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1"
+        qemu="$qemu FAKETIME_DONT_FAKE_MONOTONIC=0 $emulator/qemu/usr/bin/qemu-system-x86_64 -cpu max,la57=off -smp 1"
+    fi
     network="unshare --net" nic=user,restrict=on
     if [ -n "$netns" ]; then network="nsenter --net=/run/netns/$netns" nic=tap,ifname=vm0,script=no,downscript=no; fi
     $network unshare --mount --pid --fork --kill-child=KILL --mount-proc="$root/proc" sh -c \
         'mount --rbind /dev "$0/dev" && exec chroot "$0" "$@"' "$root" \
-        qemu-system-x86_64 -accel tcg -cpu max -smp 2 -m 3072 -M q35 -display none -monitor none $devices \
+        $qemu -accel tcg -m 3072 -M q35 -display none -monitor none $devices \
         -nic "$nic,model=virtio-net-pci" -device virtio-rng-pci \
         -drive "file=$files/disk.raw,format=raw,if=virtio,cache=unsafe" \
         -serial "file:$files/console.log" -serial stdio -serial "file:$files/code" \

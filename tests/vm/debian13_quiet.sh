@@ -1,6 +1,6 @@
 #!/bin/sh
 # Makes the kernel of the Debian image $1 boot quietly. Under emulated KVM, a line on the console takes a quarter of a
-# second, and the emulator sometimes resets the whole machine during that output.
+# second.
 set -eu
 work=$(mktemp -d)
 disk="$work/disk.raw?offset=1048576"

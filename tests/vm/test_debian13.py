@@ -58,7 +58,7 @@ def test_the_readme_launches_a_debian_guest_under_kvm_and_the_host_keeps_its_dns
         f"scripts/demo --prepare && {INSTALL} mmdebstrap e2fsprogs && nova0 image build debian --output /srv && "
         f"tests/vm/debian13_quiet.sh /srv/debian.qcow2 && {address} && {INSTALL} systemd-resolved"
     )
-    words = ["--vm", *connect, "--before", before, "tests/vm/debian13_journey.sh", ROUTER]
+    words = ["--vm", "--slow-clock", *connect, "--before", before, "tests/vm/debian13_journey.sh", ROUTER]
     assert subprocess.run([FRESH, *words], check=False).returncode == 0
 
 
