@@ -88,7 +88,8 @@ UNIT
         # cannot be used, because it then delivers some of the guest's interrupts twice.
         echo '+0 x0.125' > "$root/etc/faketimerc"
         qemu="env LD_PRELOAD=$emulator/faketime/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1"
-        qemu="$qemu FAKETIME_DONT_FAKE_MONOTONIC=0 $emulator/qemu/usr/bin/qemu-system-x86_64 -cpu max,la57=off -smp 1"
+        qemu="$qemu FAKETIME_DONT_FAKE_MONOTONIC=0 FAKETIME_DISABLE_SHM=1"
+        qemu="$qemu $emulator/qemu/usr/bin/qemu-system-x86_64 -cpu max,la57=off -smp 1"
     fi
     network="unshare --net" nic=user,restrict=on
     if [ -n "$netns" ]; then network="nsenter --net=/run/netns/$netns" nic=tap,ifname=vm0,script=no,downscript=no; fi

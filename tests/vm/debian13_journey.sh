@@ -8,6 +8,7 @@ host_resolves() { resolvectl flush-caches && getent ahostsv4 printer.lan.example
 
 # The only resolver is systemd-resolved on loopback. It has no upstream server yet, and answers from /etc/hosts.
 ln -sf /run/systemd/resolve/stub-resolv.conf /etc/resolv.conf
+systemctl restart systemd-resolved # It has taken an upstream server from the replaced file.
 echo '192.0.2.7 wiki.host.example' >> /etc/hosts
 allow_a_slow_machine
 
