@@ -52,6 +52,7 @@ def lan():
         router.terminate()
 
 
+@pytest.mark.covers("S247")
 def test_the_readme_launches_a_debian_guest_under_kvm_and_the_host_keeps_its_dns_on_the_lan(lan):
     connect, address = connect_options(lan)
     before = (  # systemd-resolved comes last, because it replaces the tree's resolv.conf.
