@@ -58,7 +58,7 @@ def save(_):
     """Write the records of all recorded runs of this checkout into the checked-in files."""
     probes.uninstall()
     records = [json.loads(path.read_text()) for path in sorted(RECORDS.glob("*-tests-*.json"))]
-    known = Costs(costs.FILE.read_text())
+    known = Costs.load()
     known.update(records)
     known.keep_only(collect())
     costs.FILE.write_text(costs.HEADER + known.text())

@@ -9,7 +9,6 @@ from tests.selection import HERE, REPO
 from tests.selection.changes import History
 
 FILE = HERE / "costs.toml"
-ESTIMATES = HERE / "estimates.toml"
 HEADER = """\
 # `scripts/test record` writes this file. Each test has two costs in seconds: that of its unmarked cases, and that of
 # its cases marked `full` or `timing`. `setup` is the cost of the file's shared fixtures.
@@ -40,27 +39,21 @@ class FileCosts:
 
 
 class Costs:
-    def __init__(self, *texts):
-        """Parse texts in the format of costs.toml. A cost in a later text replaces that in an earlier one."""
+    def __init__(self, text=""):
+        """Parse a text in the format of costs.toml."""
         self.files: dict[tuple[str, str], FileCosts] = {}
-        for text in texts:
-            for store, files in tomllib.loads(text).items():
-                for file, tests in files.items():
-                    known = self.files.setdefault((store, file), FileCosts())
-                    known.setup_s = tests.pop("setup", 0) or known.setup_s
-                    for name, new in tests.items():
-                        old = known.tests.get(name, [0, 0])
-                        known.tests[name] = [later or earlier for later, earlier in zip(new, old, strict=True)]
+        for store, files in tomllib.loads(text).items():
+            for file, tests in files.items():
+                self.files[store, file] = FileCosts(tests.pop("setup", 0), tests)
 
     @classmethod
     def load(cls):
-        return cls(*(path.read_text() for path in (ESTIMATES, FILE) if path.exists()))
+        return cls(FILE.read_text())
 
     @classmethod
     def load_committed(cls):
         """Return the costs of the current commit, which stay the same while the shards are recorded one by one."""
-        history = History(REPO)
-        return cls(*(history.committed_text(path) or path.read_text() for path in (ESTIMATES, FILE) if path.exists()))
+        return cls(History(REPO).committed_text(FILE) or FILE.read_text())
 
     def recorded(self, store, file) -> FileCosts:
         return self.files.get((store, file), FileCosts())

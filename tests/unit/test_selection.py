@@ -91,7 +91,7 @@ def test_a_changed_helper_leaves_the_budget_to_an_older_change_of_the_product():
 
 
 def test_a_recording_does_not_change_the_costs_that_divide_the_shards(repository, tmp_path, monkeypatch):
-    for name, value in {"REPO": tmp_path, "FILE": tmp_path / "costs", "ESTIMATES": tmp_path / "none"}.items():
+    for name, value in {"REPO": tmp_path, "FILE": tmp_path / "costs"}.items():
         monkeypatch.setattr(f"tests.selection.costs.{name}", value)
     (tmp_path / "costs").write_text(COSTS.text())
     assert Costs.load_committed().text() == COSTS.text()
