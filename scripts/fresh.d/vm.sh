@@ -3,7 +3,8 @@
 vm_packages=systemd,systemd-sysv,udev,dbus,apparmor,kmod,iproute2,procps,linux-image-cloud-amd64,initramfs-tools
 vm_packages=$vm_packages,libvirt-daemon-system,libvirt-clients,qemu-system-x86
 
-# With --slow-clock, the machine runs under the programs in this directory of the tree.
+# With --slow-clock, the machine runs under the programs in this directory of the tree. That mode is tested only with
+# the QEMU of Debian's backports.
 emulator=/opt/emulator
 
 # fetch_emulator TREE: download libfaketime and the QEMU of Debian's backports, unless the tree has them already.
