@@ -4,7 +4,7 @@ Call these functions in a transaction."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import FactRow
@@ -16,7 +16,7 @@ FACT = "missing_resources"
 
 def record(found: Iterable[Difference], *, is_complete: bool) -> None:
     """Save the missing resources. If a host has not answered, those of the previous comparison are kept too."""
-    kinds = {one.id: one.kind for one in found if one.state == "missing"}
+    kinds: dict[str, str] = {one.id: one.kind for one in found if one.state == "missing"}
     _save(kinds if is_complete else _load() | kinds)
 
 
@@ -29,6 +29,7 @@ def titles() -> list[str]:
     """Return the kind and the name of each missing resource that has not been deleted since."""
     found = []
     for id, kind in _load().items():
+        rows: Sequence[InstanceRow | VolumeRow | VolumeSnapshotRow]
         if kind == "server":
             rows = InstanceRow.where("uuid = ? AND deleted_at IS NULL", id, names=("name",))
         else:
