@@ -103,11 +103,7 @@ class Connectors:
             if len(os.fsencode(path)) > MOST_SOCKET_PATH:
                 raise VolumeError(f"{path} is too long for a socket: set a shorter state_path")
             digest = "c" + hashlib.sha256(msgspec.json.encode(connection)).hexdigest()[:24]
-            try:
-                is_current = attachment_id not in self.outdated and digest in self._serves(attachment_id)
-            except ConnectionRefusedError:  # A process that is exiting has closed its monitor, but still has its PID.
-                is_current = False
-            if not is_current:
+            if not self._is_current(attachment_id, digest):
                 self._stop(attachment_id)
                 try:
                     self._start(attachment_id, connection, digest, multiattach)
@@ -177,6 +173,17 @@ class Connectors:
         self.unreachable.discard(attachment_id)
         if client := self._reconnecting.pop(attachment_id, None):
             client.close()
+
+    def _is_current(self, attachment_id: str, digest: str) -> bool:
+        """Return whether a connector serves this connection. One that is exiting does not, although it has a PID."""
+        try:
+            return attachment_id not in self.outdated and digest in self._serves(attachment_id)
+        except ConnectionError:
+            return False
+        except VolumeError as error:
+            if error.data.get("has_exited"):
+                return False
+            raise
 
     def _serves(self, attachment_id: str, within_s: float = storage_daemon.ANSWER_S) -> set[str]:
         daemon = self._daemons.get(attachment_id)

@@ -270,7 +270,7 @@ def _answers(connection: socket.socket, count: int, within_s: float) -> list[Any
                 message = dict(json.loads(lines.readline(MOST_LINE)))
                 why = str(message["error"]["desc"]) if "error" in message else None
             except (ValueError, TypeError, KeyError, ConnectionError):
-                raise VolumeError(f"{PROGRAM} has exited: try again") from None
+                raise VolumeError(f"{PROGRAM} has exited: try again", has_exited=True) from None
             if why is not None:
                 why = re.sub(r"[0-9a-f]{32}", "...", why[:500])  # the name of an export
                 raise NoSpace(f"{why}: free space there") if "No space left" in why else Refused(why)

@@ -121,6 +121,19 @@ def test_a_connector_that_is_exiting_is_replaced(lab, attached, monkeypatch):
     assert set(lab.daemons(RELAY)).isdisjoint(before)
 
 
+def test_a_connector_that_exits_during_the_query_is_replaced(lab, attached, monkeypatch):
+    def closed_monitor(commands):
+        near, far = sockets.socketpair()
+        far.close()
+        return near
+
+    before, attachment_id = lab.daemons(RELAY), attached.socket.name
+    daemon = lab.machines["lab1"].connectors._daemons[attachment_id]
+    monkeypatch.setattr(daemon, "_send", closed_monitor)
+    does(lab.connect(attached.connection, attachment_id), "write -P 1 0 4k")
+    assert set(lab.daemons(RELAY)).isdisjoint(before)
+
+
 def test_a_write_that_does_not_fit_into_the_journal_is_flushed_first(lab, attached):
     attached.guest.write(1, 0, 4 * KIB)
     attached.guest.write(2, 0, 2048 * KIB)
