@@ -100,7 +100,8 @@ class VolumeAPI(Surface):
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def snapshots(self, volume: Volume) -> SnapshotIds:  # type: ignore[empty-body]
-        """Return the IDs of the volume's snapshots. Raises NotSupported, and never Stale."""
+        """Return the IDs of the volume's snapshots. Raises NotSupported if the driver cannot list them.
+        Never raises Stale."""
 
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
     def begin_capture(self, volume: Volume, capture_id: Uuid, bitmaps: Bitmaps) -> None:

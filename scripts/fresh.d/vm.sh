@@ -86,7 +86,7 @@ UNIT
     if [ -n "$slow_clock" ]; then
         # With two CPUs, the emulator corrupts the machine's state after some minutes of a busy KVM guest. At the real
         # rate, such a guest spends most of its time on timer interrupts, and its services time out. QEMU's own -icount
-        # cannot be used, because it then delivers some of the guest's interrupts twice.
+        # cannot be used, because the guest's kernel hangs under it.
         echo '+0 x0.125' > "$root/etc/faketimerc"
         qemu="env LD_PRELOAD=$emulator/faketime/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1"
         qemu="$qemu FAKETIME_DONT_FAKE_MONOTONIC=0 FAKETIME_DISABLE_SHM=1"

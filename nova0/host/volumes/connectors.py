@@ -175,7 +175,7 @@ class Connectors:
             client.close()
 
     def _is_current(self, attachment_id: str, digest: str) -> bool:
-        """Return whether a connector serves this connection. One that is exiting does not, although it has a PID."""
+        """Return whether a connector serves this connection. A connector that is exiting counts as gone."""
         try:
             return attachment_id not in self.outdated and digest in self._serves(attachment_id)
         except ConnectionError:

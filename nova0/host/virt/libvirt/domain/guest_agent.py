@@ -29,7 +29,7 @@ def set_password(domain: Any, user: str, password: str) -> None:
 
 
 def answers(domain: Any) -> bool:
-    """Return whether an agent replies to a harmless command. One that does not must not be asked to freeze."""
+    """Return whether the agent replies to a read-only command. Only such an agent may be asked to freeze."""
     try:
         if not _prepared(domain):
             return False

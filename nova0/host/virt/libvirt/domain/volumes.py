@@ -30,8 +30,8 @@ RECONNECT_TIMEOUT_S, RECONNECT_POLL_S = 10.0, 0.05
 class DomainVolumes(GuestVolumes):
     """`call` and `on_guest` are the driver's; `slow` is held for calls that a guest can drag out.
 
-    Between `freeze` and `thaw`, `sent_freeze` says whether the guest's agent was really asked. A guest that is not in
-    it may have been frozen before this process started.
+    `sent_freeze` records for each guest whether `freeze` has sent the command. `thaw` skips a guest only if it has not.
+    A guest without an entry is thawed, because it may have been frozen before this process started.
     """
 
     host: str
