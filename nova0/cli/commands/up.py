@@ -24,7 +24,12 @@ import argparse
 
 from nova0.cli import number
 from nova0.cli.failure import Failure
-from nova0.testing.cloud import MAX_HOSTS
+
+
+def _host_count(text: str) -> int:
+    from nova0.testing.cloud import MAX_HOSTS
+
+    return number.whole(1, MAX_HOSTS)(text)
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -42,7 +47,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--hosts",
-        type=number.whole(1, MAX_HOSTS),
+        type=_host_count,
         metavar="N",
         help="with --ephemeral: number of simulated hosts (default: 1)",
     )

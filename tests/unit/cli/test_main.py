@@ -17,6 +17,7 @@ pytestmark = pytest.mark.quick
 
 NOVA0 = [sys.executable, "-m", "nova0.cli.main"]
 HEAVY = {"gevent", "zmq", "oslo_config", "requests", "rich", "libvirt", "peewee", "cryptography", "msgspec", "shtab"}
+HEAVY |= {"subprocess", "tempfile"}  # These two alone take a fifth of the time of `nova0 --help`.
 
 
 def run(*words: str, **more) -> subprocess.CompletedProcess:
