@@ -33,8 +33,8 @@ def _program(name: str, namespace: str, folder: Path | None) -> str:
 
 
 @contextmanager
-def chromium(namespace: str = "", folder: Path | None = None) -> Iterator[Browser]:
-    program, options = _program("chromium", namespace, folder), ["--no-sandbox", "--no-proxy-server"]
+def chromium(namespace: str = "", folder: Path | None = None, name: str = "chromium") -> Iterator[Browser]:
+    program, options = _program(name, namespace, folder), ["--no-sandbox", "--no-proxy-server"]
     with sync_playwright() as playwright, playwright.chromium.launch(executable_path=program, args=options) as browser:
         yield browser
 

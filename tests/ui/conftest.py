@@ -47,7 +47,8 @@ def quiet_network():
 
 @pytest.fixture(scope="module")
 def browser(quiet_network):
-    with chromium() as opened:
+    """Chromium's engine without its windows and toolbars, which would need a third of these tests' CPU time."""
+    with chromium(name="chromium-headless-shell") as opened:
         yield opened
 
 
