@@ -97,21 +97,30 @@ def test_the_wheel_holds_agents_and_data_and_no_tests(built):
     assert not [name for name in names if name.startswith(("tests/", "agents/"))]
 
 
+@pytest.fixture(scope="module")
+def environment(tmp_path_factory):
+    """An empty virtual environment. The first form installs the dependencies, which are the same for all forms."""
+    directory = tmp_path_factory.mktemp("venv")
+    run(sys.executable, "-m", "venv", "--without-pip", directory)
+    return directory
+
+
 @pytest.mark.covers("S019", "S022")
 @pytest.mark.parametrize("form", sample(["wheel", "sdist", "editable"], gate=["wheel"]))
-def test_an_empty_environment_gets_a_nova0_that_works_from_any_folder(built, form, tmp_path):
-    python = tmp_path / "venv/bin/python"
-    run(sys.executable, "-m", "venv", tmp_path / "venv")
+def test_an_empty_environment_gets_a_nova0_that_works_from_any_folder(built, environment, form, tmp_path):
+    python, nova0 = environment / "bin/python", environment / "bin/nova0"
+    pip = sys.executable, "-m", "pip", "--python", python
+    if nova0.exists():
+        run(*pip, "uninstall", "--yes", "nova0")
     if form == "editable":
         copy = tmp_path / "checkout"
         run("cp", "-r", built / "copy", copy)
         what = ["-e", str(copy)]
     else:
         what = [str(next(built.glob("*.whl" if form == "wheel" else "*.tar.gz")))]
-    run(python, "-m", "pip", "install", "-q", "--no-compile", *what)
+    run(*pip, "install", "-q", "--no-compile", *what)
     elsewhere = tmp_path / "elsewhere"
     elsewhere.mkdir()
-    nova0 = tmp_path / "venv/bin/nova0"
     assert "launch" in run(nova0, "--help", cwd=elsewhere)
     assert "not installed" in run(nova0, "version", cwd=elsewhere)  # libvirt is an extra
     assert "compute_driver" in run(nova0, "config", "show", cwd=elsewhere)
@@ -123,4 +132,4 @@ def test_an_empty_environment_gets_a_nova0_that_works_from_any_folder(built, for
         cwd=elsewhere,
     )  # fmt: skip
     assert "compute" in found and "conductor" in found
-    assert "No broken requirements" in run(python, "-m", "pip", "check", cwd=elsewhere)
+    assert "No broken requirements" in run(*pip, "check", cwd=elsewhere)
