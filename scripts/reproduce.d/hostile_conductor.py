@@ -6,13 +6,13 @@ import sys
 import time
 from pathlib import Path
 
+from nova0.mesh import local_client
 from nova0.mesh.membership.joining import mint_token
 from tests.waiting import wait_until
 
 BEFORE = "4 of 4 guests of an honest host were removed within two minutes; the store went on showing them ACTIVE"
 NEEDS = ()
 SERVERS = 4
-ALL_HERE_S = 75  # hosts compare every minute
 HOSTILE = """
 from gevent import monkey; monkey.patch_all()
 import gevent, sys
@@ -67,13 +67,18 @@ def attack(world):
     wait_until(
         lambda: all("ready" in path.read_text() for path in hostiles), "the hostile machines have joined", timeout_s=90
     )
-    end = time.monotonic() + ALL_HERE_S
+    with local_client.connect(str(cloud.hosts[0].state / "run/mesh-host.sock")) as node:
 
-    def over():
-        fewer = sum(len(guests) for guests in cloud.guests().values()) < SERVERS
-        return fewer or time.monotonic() > end
+        def sees_hostiles():
+            return {"evil-member", "evil-host"} <= {one["host"] for one in node.members() if one["status"] == "up"}
 
-    wait_until(over, "a round of comparing", timeout_s=3 * (ALL_HERE_S + 30))
+        def has_reconciled():
+            ago_s = {one["name"]: one["ago_s"] for one in node.call("lab1/host", "tasks")}["sync_power_states"]
+            return ago_s is not None and ago_s < time.monotonic() - seen_at
+
+        wait_until(sees_hostiles, "the honest host sees the hostile machines", timeout_s=90)
+        seen_at = time.monotonic()
+        wait_until(has_reconciled, "the honest host has compared its guests", timeout_s=300, interval_s=0.5)
     left = sum(len(guests) for guests in cloud.guests().values())
     asked = _asked(hostiles)
     shown = json.loads(world.nova0("agents", "--json", state=cloud.folder / "ctl").stdout or "[]")
