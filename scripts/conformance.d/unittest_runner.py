@@ -4,6 +4,7 @@ The tests are as their authors wrote them. Only the programs that they call star
 forked for every command, for nine tenths of a command are its imports.
 """
 
+import atexit
 import contextlib
 import functools
 import importlib
@@ -13,6 +14,7 @@ import pkgutil
 import signal
 import subprocess
 import sys
+import tempfile
 import time
 import traceback
 import unittest
@@ -25,30 +27,25 @@ Popen = subprocess.Popen
 
 
 @functools.cache
-def imported(name):
-    words = [sys.executable, FORKING, Path(sys.executable).with_name(name), *IMPORTS_ALL[name]]
-    return Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+def forking_program(name):
+    """Start the fork server of a program, and return the path of the executable that uses it."""
+    directory = tempfile.TemporaryDirectory(prefix="nova0-client-")
+    atexit.register(directory.cleanup)
+    shim = os.path.join(directory.name, name)
+    words = [sys.executable, FORKING, Path(sys.executable).with_name(name), shim, *IMPORTS_ALL[name]]
+    server = Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    atexit.register(server.communicate)
+    server.stdout.readline()
+    return shim
 
 
 class Forked(Popen):
-    """As much of Popen as those tests use; every other program is started as ever."""
+    """A Popen that starts the programs of IMPORTS_ALL through their fork servers."""
 
-    def __new__(cls, words, *more, **how):
-        return super().__new__(cls) if Path(words[0]).name in IMPORTS_ALL else Popen(words, *more, **how)
-
-    def __init__(self, words, env=None, stderr=None, **_):
-        parent = imported(Path(words[0]).name)
-        try:
-            print(json.dumps([words[1:], dict(os.environ if env is None else env)]), file=parent.stdin, flush=True)
-            self.returncode, out, err = json.loads(parent.stdout.readline())
-        except BaseException:  # the test's time is over: the next shall not get this answer
-            parent.kill()
-            imported.cache_clear()
-            raise
-        self._printed = ((out + err).encode(), None) if stderr == subprocess.STDOUT else (out.encode(), err.encode())
-
-    def communicate(self):
-        return self._printed
+    def __init__(self, words, *more, **how):
+        if (name := Path(words[0]).name) in IMPORTS_ALL:
+            words, how = [forking_program(name), *words[1:]], {"stdin": subprocess.DEVNULL} | how
+        super().__init__(words, *more, **how)
 
 
 class Result(unittest.TestResult):

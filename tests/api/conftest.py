@@ -7,10 +7,11 @@ monkey.patch_all()
 
 import pytest  # noqa: E402
 from compute_cloud import compute as compute  # noqa: E402 - a fixture
-from served import PASSWORD, Clients, Cloud, client_env, clients_bin, served  # noqa: E402
+from served import PASSWORD, Clients, Cloud, client_env, served  # noqa: E402
 
 from nova0.controller.identity.bootstrap import bootstrap  # noqa: E402
 from tests import stores  # noqa: E402
+from tests.stock_client import clients_bin  # noqa: E402
 
 
 @pytest.fixture(scope="module")

@@ -1,8 +1,9 @@
-"""The stock `openstack` program, imported once and forked for each command: nine tenths of a command are its imports.
+"""Runs the stock `openstack` program in forks of one process, because imports take nine tenths of a command's time.
 
-Run by the clients' own Python with the program's path; for another program, such as `nova`, also with a command that
-imports all of it. A line of JSON comes in for each command, [words, environment], and one goes out: [status, standard
-output, standard error].
+The clients' Python runs `forking_client.py PROGRAM SHIM [WORD...]`. The words are a command that imports all of another
+program, such as `nova`. The server writes the executable SHIM, prints an empty line, and runs until its standard input
+is closed. SHIM passes its arguments, environment, working directory and standard streams to a fork, which stays in the
+server's namespaces.
 """
 
 import contextlib
@@ -12,16 +13,25 @@ import json
 import logging
 import os
 import runpy
+import select
 import signal
+import socket
 import sys
-import tempfile
 import traceback
 
-LONGEST_S = 180
+TIMEOUT_S = 180
+MAX_REQUEST_BYTES = 1 << 20
+SHIM = """#!{python} -IS
+import json, os, socket, sys
+connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+connection.connect({address!r})
+socket.send_fds(connection, [json.dumps([sys.argv[1:], dict(os.environ), os.getcwd()]).encode()], [0, 1, 2])
+sys.exit(int(connection.recv(32) or 1))
+"""
 
 
 def run(program, words):
-    """Its status."""
+    """Run the program in this process, and return its exit status."""
     sys.argv = [program, *words]
     try:
         runpy.run_path(program, run_name="__main__")
@@ -30,37 +40,49 @@ def run(program, words):
     return 0
 
 
-def forked(program, words, environment):
-    with tempfile.TemporaryFile("w+") as out, tempfile.TemporaryFile("w+") as err:
-        if not (child := os.fork()):
-            signal.alarm(LONGEST_S)
-            for number, file in enumerate((os.open(os.devnull, os.O_RDONLY), out.fileno(), err.fileno())):
-                os.dup2(file, number)
-            os.environ.clear()
-            os.environ.update(environment)
-            status = 1
-            try:
-                status = int(run(program, words))
-            except Exception:
-                traceback.print_exc()
-            finally:
-                sys.stdout.flush()
-                sys.stderr.flush()
-                os._exit(status)
-        status = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
-        out.seek(0)
-        err.seek(0)
-        return status, out.read(), err.read()
+def run_request(program, connection):
+    request, streams, _, _ = socket.recv_fds(connection, MAX_REQUEST_BYTES, 3)
+    words, environment, directory = json.loads(request)
+    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+    signal.alarm(TIMEOUT_S)
+    for number, stream in enumerate(streams):
+        os.dup2(stream, number)
+    os.chdir(directory)
+    os.environ.clear()
+    os.environ.update(environment)
+    # openstacksdk has computed its search path from the server's home directory.
+    os.environ.setdefault("OS_CLIENT_CONFIG_FILE", os.path.expanduser("~/.config/openstack/clouds.yaml"))
+    try:
+        return int(run(program, words))
+    except Exception:
+        traceback.print_exc()
+        return 1
+    finally:
+        sys.stdout.flush()
+        sys.stderr.flush()
 
 
-def main(program, *first):
+def main(program, shim, *importing):
     with contextlib.redirect_stdout(io.StringIO()):
-        run(program, first or ["command", "list"])  # which imports all of them
-    sys.modules.pop("novaclient.shell", None)  # it takes its arguments when it is imported
+        run(program, importing or ["command", "list"])
+    sys.modules.pop("novaclient.shell", None)  # This module reads the arguments when it is imported.
     logging.root.handlers.clear()
     gc.freeze()
-    for line in sys.stdin:
-        print(json.dumps(forked(program, *json.loads(line))), flush=True)
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)
+    listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    listener.bind(address := f"{shim}.socket")
+    listener.listen()
+    with open(shim, "w") as file:
+        file.write(SHIM.format(python=os.path.realpath(sys.executable), address=address))
+    os.chmod(shim, 0o755)
+    print(flush=True)
+    while sys.stdin not in select.select([listener, sys.stdin], [], [])[0]:
+        with listener.accept()[0] as connection:
+            if not os.fork():
+                try:
+                    connection.send(b"%d" % run_request(program, connection))
+                finally:
+                    os._exit(0)
 
 
 if __name__ == "__main__":

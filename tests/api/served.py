@@ -1,17 +1,14 @@
 """What API tests speak with: a served cloud, HTTP clients with a token, and OpenStack's own programs."""
 
-import json
 import os
 import ssl
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
-from functools import cache
 from pathlib import Path
 from typing import Any
 
-import pytest
 import requests
 from nova0.agents.conductor import ConductorAgent
 
@@ -24,6 +21,7 @@ from nova0.controller.services import HostStatus, Services
 from nova0.objects.errors import NotSupported
 from tests import stores
 from tests.local_net import LocalNet
+from tests.stock_client import forked_openstack
 
 PASSWORD = "correct horse"
 
@@ -223,21 +221,10 @@ class Clients:
 
     def __call__(self, *words: str, ok: bool = True) -> str:
         """Run one of their programs; its standard output. Fails the test when it fails (unless ok=False)."""
-        if words[0] == "openstack":
-            forking = _forking_client(self.bin_dir)
-            try:
-                print(json.dumps([words[1:], self.env]), file=forking.stdin, flush=True)
-                status, out, err = json.loads(forking.stdout.readline())
-            except BaseException:  # its next answer would be to this command
-                forking.kill()
-                _forking_client.cache_clear()
-                raise
-        else:
-            command = [self.bin_dir / words[0], *words[1:]]
-            done = subprocess.run(command, env=self.env, capture_output=True, text=True, timeout=120)
-            status, out, err = done.returncode, done.stdout, done.stderr
-        assert (status == 0) is ok, f"{' '.join(words)}\n{out}\n{err}"
-        return out if ok else out + err
+        command = [forked_openstack() if words[0] == "openstack" else self.bin_dir / words[0], *words[1:]]
+        done = subprocess.run(command, env=self.env, input="", capture_output=True, text=True, timeout=180)
+        assert (done.returncode == 0) is ok, f"{' '.join(words)}\n{done.stdout}\n{done.stderr}"
+        return done.stdout if ok else done.stdout + done.stderr
 
     def openstack(self, *words: str, ok: bool = True) -> str:
         return self("openstack", *words, ok=ok).strip()
@@ -246,21 +233,6 @@ class Clients:
         """Run a program with the clients' own interpreter; `cloud` in it is an openstacksdk connection."""
         start = "import openstack\ncloud = openstack.connect()\n"
         return self("python", "-c", start + program).strip()
-
-
-def clients_bin() -> Path:
-    """The bin folder of the clients' environment: NOVA0_TEST_CLIENTS, or that which scripts/test has made."""
-    folder = Path(os.environ.get("NOVA0_TEST_CLIENTS") or Path(__file__).parents[2] / ".venv-clients/bin")
-    if not (folder / "openstack").exists():
-        pytest.skip("no openstack client: set NOVA0_TEST_CLIENTS to the bin folder of an environment that has it")
-    return folder
-
-
-@cache
-def _forking_client(bin_dir: Path) -> subprocess.Popen[str]:
-    """It ends when this process does."""
-    words = [bin_dir / "python", "-P", Path(__file__).with_name("forking_client.py"), bin_dir / "openstack"]
-    return subprocess.Popen(words, env={"HOME": "/dev/null"}, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
 
 def client_env(cloud: Cloud, user: str, project: str) -> dict[str, str]:

@@ -7,11 +7,12 @@ import pytest
 from cell_tree import VERSION, ok, tree_of
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ed25519
-from served import Clients, client_env, clients_bin
+from served import Clients, client_env
 
 from nova0.config import CONF
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.network_tables import SecurityGroupRow, SecurityGroupRuleRow
+from tests.stock_client import clients_bin
 from tests.waiting import wait_until
 
 NOWHERE = "11111111-2222-4333-8444-555555555555"

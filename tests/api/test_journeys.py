@@ -11,8 +11,9 @@ import subprocess
 
 import pytest
 
-from tests.api.served import Clients, clients_bin
+from tests.api.served import Clients
 from tests.faults.processes import Cloud
+from tests.stock_client import clients_bin
 from tests.waiting import wait_until
 
 AT = [(), pytest.param(("--os-compute-api-version", "2.1"), marks=pytest.mark.full)]

@@ -19,7 +19,8 @@ import pytest
 import requests
 
 from nova0.testing import CloudError, EphemeralCloud
-from tests.api.served import Clients, Http, clients_bin, login
+from tests.api.served import Clients, Http, login
+from tests.stock_client import clients_bin
 from tests.waiting import wait_until
 
 FAULT = "X-Nova0-Fault"

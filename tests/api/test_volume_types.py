@@ -8,12 +8,13 @@ import uuid
 import gevent
 import pytest
 from pool_cloud import PoolHost, Storage
-from served import Clients, client_env, clients_bin
+from served import Clients, client_env
 
 from nova0.controller.volume import messages
 from nova0.controller.volume.tables import VolumeRow
 from nova0.controller.volume.type_tables import VolumeMessageRow, VolumeTransferRow
 from nova0.objects.volume import IoLimits
+from tests.stock_client import clients_bin
 from tests.waiting import wait_until
 
 

@@ -15,8 +15,9 @@ from nova0.cli import doctor_output, output
 from nova0.cli.cloud import hints
 from nova0.cli.operations import following
 from nova0.drivers.findings import WARNING, Finding
-from tests.api.served import Clients, clients_bin
+from tests.api.served import Clients
 from tests.compat.machine import Machine, fake_cloud
+from tests.stock_client import clients_bin
 from tests.waiting import wait_until
 
 AGENT = '''

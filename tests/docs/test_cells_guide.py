@@ -1,14 +1,12 @@
 """The commands of docs/how-to/cells.md work on three simulated clouds."""
 
-import os
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
 from tests.faults.lab import Machine, drill_text
-from tests.tiers import REPO
+from tests.stock_client import forked_openstack
 
 pytestmark = [pytest.mark.full, pytest.mark.once]
 
@@ -23,7 +21,7 @@ def clouds(tmp_path):
 
 def test_the_commands_of_the_guide_link_use_and_move(clouds, tmp_path):
     top, east, west = clouds
-    clients = Path(os.environ.get("NOVA0_TEST_CLIENTS", REPO / ".venv-clients/bin"))
+    clients = forked_openstack().parent
     commands = f'nova0() {{ {sys.executable} -m nova0.cli.main "$@"; }}; sudo() {{ "$@"; }}; PATH={clients}:$PATH\n'
 
     def drill(machine, name, cell="east"):

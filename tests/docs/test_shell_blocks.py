@@ -9,10 +9,10 @@ import re
 import subprocess
 import sys
 from itertools import groupby
-from pathlib import Path
 
 import pytest
 
+from tests.stock_client import clients_bin, forked_openstack
 from tests.tiers import REPO, sample
 from tests.unit.cli.test_up import box  # noqa: F401 - a fixture
 
@@ -32,11 +32,11 @@ def runnable_blocks(page):
 
 
 @pytest.fixture
-def machines(box, tmp_path):  # noqa: F811
-    clients = Path(os.environ.get("NOVA0_TEST_CLIENTS", REPO / ".venv-clients/bin"))
+def machines(box, page, tmp_path):  # noqa: F811
+    openstack = clients_bin() / "openstack" if page == "README.md" else forked_openstack()
     programs = tmp_path / "bin"
     programs.mkdir()
-    commands = {"nova0": f"{sys.executable} -m nova0.cli.main", "openstack": clients / "openstack", "sudo": "env"}
+    commands = {"nova0": f"{sys.executable} -m nova0.cli.main", "openstack": openstack, "sudo": "env"}
     for name, command in commands.items():
         (programs / name).write_text(f'#!/bin/sh\nexec {command} "$@"\n')
         (programs / name).chmod(0o755)

@@ -13,7 +13,7 @@ import yaml
 from nova0.cli.classes import class_list
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
-from tests.api.served import clients_bin
+from tests.stock_client import clients_bin
 from tests.unit.cli.test_up import box as box  # a fixture
 
 LIST = "user,project,instances,expires\nalice,,1,\nbob,team,2,2999-01-01T00:00Z\nchloé,team,,\n"

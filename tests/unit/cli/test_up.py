@@ -21,6 +21,7 @@ import pytest
 
 from nova0.cli.machine import processes
 from tests.ports import free_port
+from tests.stock_client import forked_openstack
 from tests.waiting import wait_until
 
 NOVA0 = [sys.executable, "-m", "nova0.cli.main"]
@@ -171,13 +172,9 @@ def test_a_second_up_says_so_and_changes_nothing(lab):
 
 @pytest.mark.covers("S233")
 def test_the_seeds_are_ordinary_things(lab):
-    openstack = Path(os.environ.get("NOVA0_TEST_CLIENTS") or Path(sys.executable).parent) / "openstack"
-    if not openstack.exists():
-        pytest.skip("no openstack client: set NOVA0_TEST_CLIENTS")
-
     def listed(*words):
         done = subprocess.run(
-            [openstack, "--os-cloud", "nova0", *words, "-f", "json"],
+            [forked_openstack(), "--os-cloud", "nova0", *words, "-f", "json"],
             env=lab.environment, capture_output=True, text=True, timeout=60,
         )  # fmt: skip
         assert done.returncode == 0, done.stderr
