@@ -62,6 +62,11 @@ def is_selected(marks: set[str], tier: str | None, store: str) -> bool:
     }[tier]
 
 
+def cost_level(marks: set[str], store: str) -> str:
+    """Return which of a test's recorded costs includes a case with these marks."""
+    return "timing" if "timing" in marks else "gate" if is_selected(marks, "gate", store) else "full"
+
+
 def repeats_on(store: str, file: str) -> bool:
     """Return whether the full tier runs the tests of a file on this store."""
     return store == "sqlite" or file.startswith(USE_THE_STORE)
@@ -92,7 +97,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 @functools.cache
 def _shard(number: int, count: int) -> set[str]:
     files, costs = (_name(path) for path in REPO.glob("tests/**/test_*.py")), Costs.load_committed()
-    cost_s = {file: shards.file_s(costs, file, [one for one in STORES if repeats_on(one, file)]) for file in files}
+    cost_s = {file: shards.file_s(costs, file, STORES) for file in files}
     return set(shards.divide(cost_s, count)[number - 1])
 
 
@@ -165,7 +170,7 @@ MARKS = pytest.StashKey[dict[str, set[str]]]()
 def _start_longest_first(items: list[pytest.Item], marks: dict[str, set[str]], store: str) -> None:
     """Order the files by their recorded costs, so that no long file finishes alone."""
     cost_s: dict[str, float] = {}
-    tests = ((*split(item.nodeid), "full" if marks[item.nodeid] & OUTSIDE_GATE else "gate") for item in items)
+    tests = ((*split(item.nodeid), cost_level(marks[item.nodeid], store)) for item in items)
     for file, name, level in dict.fromkeys(tests):
         cost_s.setdefault(file, _costs().setup_s(store, file))
         cost_s[file] += _costs().test_s(store, file, name, level) or 0

@@ -33,10 +33,14 @@ class Case:
 
 def cases_of(marks: dict[str, set[str]], costs: Costs, core: Core) -> list[Case]:
     """Return the cases of the full tier, apart from the timing tests, which need an idle machine."""
-    levels = {test: "gate" if tiers.is_selected(its, "gate", "sqlite") else "full" for test, its in marks.items()}
-    counts = Counter((*split(test), levels[test]) for test in marks)
     cases = []
     for store in STORES:
+        # A test without a record on this store is estimated from its cost on SQLite.
+        levels = {
+            test: tiers.cost_level(its, store if costs.has(store, *split(test)) else "sqlite")
+            for test, its in marks.items()
+        }
+        counts = Counter((*split(test), levels[test]) for test in marks)
         for test, its in marks.items():
             file, name = split(test)
             in_gate = tiers.is_selected(its, "gate", store)

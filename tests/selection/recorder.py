@@ -100,8 +100,7 @@ class Recorder:
         spent = self._group.times() - self._setup - started
         marks = {mark.name for mark in item.iter_markers()}
         if not self._failed:  # A timeout says nothing about the cost.
-            level = "gate" if tiers.is_selected(marks, "gate", self._store) else "full"
-            self._tests[item.nodeid] = [level, *astuple(spent)]
+            self._tests[item.nodeid] = [tiers.cost_level(marks, self._store), *astuple(spent)]
         if nextitem is None or nextitem.path != item.path:
             self._save(item.nodeid.partition("::")[0])
         return result

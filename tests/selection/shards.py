@@ -2,7 +2,7 @@
 
 import argparse
 
-from tests.selection.costs import LEVELS, NEW_TEST_S, Costs
+from tests.selection.costs import NEW_TEST_S, Costs
 
 NEW_FILE_S = 20 * NEW_TEST_S
 
@@ -15,10 +15,9 @@ def parse(text) -> tuple[int, int]:
 
 
 def file_s(costs: Costs, file, stores) -> float:
-    """Return the cost of all tests of a file on these stores."""
-    names = costs.recorded("sqlite", file).tests
-    tests = (costs.test_s(store, file, name, level) or 0 for store in stores for name in names for level in LEVELS)
-    return sum(tests) + sum(costs.setup_s(store, file) for store in stores) if names else NEW_FILE_S
+    """Return the recorded cost of all tests of a file on these stores."""
+    recorded = [(store, tests) for store in stores if (tests := costs.recorded(store, file).tests)]
+    return sum(costs.setup_s(store, file) + sum(map(sum, tests.values())) for store, tests in recorded) or NEW_FILE_S
 
 
 def divide(cost_s: dict[str, float], count) -> list[list[str]]:

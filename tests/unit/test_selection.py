@@ -5,6 +5,7 @@ import subprocess
 
 import pytest
 
+from tests import tiers
 from tests.selection import changes, core, coverage_map, plan, probes, shards
 from tests.selection.affected import Affected, mutant_tests
 from tests.selection.costs import Costs
@@ -68,9 +69,22 @@ def test_a_recording_replaces_only_the_costs_that_it_has_measured():
     costs.keep_only([f"{file}::test_a[1]" for file in FILES[:2]])
     saved = Costs(costs.text())
     assert [(one.setup_s, one.tests) for one in saved.files.values()] == [
-        (0.5, {"test_a": [3, 20]}),
-        (1.9, {"test_a": [8, 20]}),
+        (0.5, {"test_a": [3, 20, 0]}),
+        (1.9, {"test_a": [8, 20, 0]}),
     ]
+
+
+def test_each_recorded_case_counts_once_and_a_timing_case_counts_its_whole_duration():
+    file, costs = "tests/api/test_a.py", Costs()
+    marks = {f"{file}::test_a[untimed]": set(), f"{file}::test_a[timed]": {"timing"}, f"{file}::test_b": {"once"}}
+    for store in ("sqlite", "postgresql"):
+        ran = {test: its for test, its in marks.items() if tiers.is_selected(its, None, store)}
+        tests = {test: [tiers.cost_level(its, store), 0, 40] for test, its in ran.items()}
+        costs.update([{"store": store, "file": file, "setup": [0, 0], "tests": tests}])
+    costs = Costs(costs.text())
+    assert shards.file_s(costs, file, ["sqlite", "postgresql"]) == pytest.approx(2 * (10 + 40) + 10 + 0.2)
+    cases = plan.cases_of(marks, costs, core.Core({"sqlite": [], "postgresql": []}))
+    assert [(one.store, one.cost_s) for one in cases] == [("postgresql", 10), ("sqlite", 10), ("sqlite", 10)]
 
 
 def test_the_lowest_of_repeated_records_counts():
