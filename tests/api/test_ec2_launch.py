@@ -7,7 +7,6 @@ import pytest
 from network_requests import make_network, make_subnet
 
 from nova0.controller.caller import Caller
-from nova0.controller.conductor import engine
 from nova0.controller.context import RequestContext
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.ec2 import execution, kinds
@@ -15,7 +14,6 @@ from nova0.controller.ec2.tables import RecordRow
 from nova0.controller.errors import ApiError
 from nova0.controller.quota import limits
 from nova0.objects.metadata import ec2_image_id
-from tests.waiting import wait_until
 
 # A boot changes these members of an instance.
 CHANGING = ("State", "BlockDeviceMappings")
@@ -111,20 +109,3 @@ def test_a_full_subnet_is_refused_with_the_code_of_aws(compute, has_other_subnet
     instances = ec2.run(SubnetId=subnet_id, MinCount=2, MaxCount=2)
     assert [one["PrivateIpAddress"] for one in instances] == ["10.7.0.10", "10.7.0.11"]
     assert ec2.error_of_run(SubnetId=subnet_id) == "InsufficientFreeAddressesInSubnet"
-
-
-def test_only_a_launch_through_ec2_may_wait_for_the_end_of_a_burst(ec2, compute, monkeypatch):
-    ec2.run()  # This creates the default VPC.
-    compute.rest()
-    conductor, triggers = compute.cloud.controller.engine, []
-    trigger = conductor._burst.trigger
-    monkeypatch.setattr(conductor._burst, "trigger", lambda: (triggers.append(1), trigger()))
-    for name in ("LOOK_S", "CALM_LOOK_S"):  # Only the end of the burst can wake the engine.
-        monkeypatch.setattr(engine, name, 3600)
-    with conductor.paused():
-        pass
-    [instance] = ec2.run()
-    wait_until(lambda: ec2.instance(instance["InstanceId"])["State"]["Name"] == "running")
-    assert len(triggers) == 1
-    compute.boot("at-once")
-    assert len(triggers) == 1

@@ -90,7 +90,6 @@ class Wanted:
     uuid: str | None = None  # A parent cloud chooses the ID of its server.
     resource_sites: dict[str, str] = field(default_factory=dict)  # These cells have the resources with these IDs.
     may_take_spare: bool = True  # A caller that changes the new server's ports or spec clears this.
-    may_wait: bool = False  # The boot may wait for the end of a burst of requests, because the caller polls slowly.
     flavor_name: str | None = None  # The server and its metadata show this name instead of the flavor's own.
     deletion_protected: bool = False
     delete_on_shutdown: bool = False
@@ -198,7 +197,7 @@ def boot(context: RequestContext, wanted: Wanted, route: CellRoute | None = None
         else:
             volumes.reserve_all(uuid, devices, context, multiattach=wanted.multiattach, bus=hardware.disk_bus)
             batch = {"batch": reservation, "at_least": min(wanted.at_least, count)} if count > 1 else {}
-            instance_actions.begin("boot", uuid, context, batch, may_wait=wanted.may_wait)
+            instance_actions.begin("boot", uuid, context, batch)
         rows.append(row)
     return rows
 

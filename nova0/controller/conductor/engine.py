@@ -19,7 +19,7 @@ import peewee
 from gevent.event import Event
 from gevent.pool import Pool
 
-from nova0.controller.conductor import cancellation, kinds, signals
+from nova0.controller.conductor import cancellation, kinds
 from nova0.controller.conductor.base import AT_ONCE, FenceLost, Operation, OperationContext, call_context
 from nova0.controller.conductor.execution import LEASE_S, NEVER, Execution, end_in_fault
 from nova0.controller.db.base_table import placeholders
@@ -28,15 +28,12 @@ from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import StoreUnavailable, Topic
 from nova0.controller.traces.recorder import Recorder
 from nova0.log import request as log_request
-from nova0.system.debouncer import Debouncer
 from nova0.system.threads import Mailbox
 
 log = logging.getLogger(__name__)
 
 LOOK_S = 1.0  # how often the store is read for operations whose time has come
 CALM_LOOK_S = 10.0  # where none is unfinished: another controller's may be, whose process ends before it takes them up
-BURST_QUIET_S = 0.05  # Work that may wait starts when no more of it has been recorded for this long.
-BURST_MAX_S = 1.0  # It starts after this time in any case.
 TAKEN_TOGETHER = 8  # they share a commit, and so do their steps
 RECORD_TRIES = 10  # of a step whose end the store refuses, though it takes others
 # written out, for an idle controller asks it again and again
@@ -63,12 +60,11 @@ class Engine:
         self._refused: Counter[str] = Counter()  # uuid -> how often its step could not be recorded
         self._pool = Pool(AT_ONCE)
         self._mailbox = Mailbox(self._wakeup.set)
-        self._burst = Debouncer(self._wakeup.set, quiet_s=BURST_QUIET_S, max_s=BURST_MAX_S)
         self._looking: gevent.Greenlet | None = None
 
     def start(self) -> None:
         """Take up what an earlier run left and whatever is recorded from now on."""
-        self.context.store.subscribe(Topic.WORK, self._work_recorded)
+        self.context.store.subscribe(Topic.WORK, lambda _: self._mailbox.post())
         self._wakeup.set()
         self._looking = gevent.spawn(self._look)
 
@@ -79,7 +75,6 @@ class Engine:
         self._pool.join(timeout=timeout_s)
         self._pool.kill()
         self._mailbox.close()
-        self._burst.close()
 
     @contextmanager
     def paused(self) -> Iterator[None]:
@@ -99,9 +94,6 @@ class Engine:
         at once. Raises NotFound; Conflict where it is over, has no way back, or is past the point of return."""
         self.context.store.write(lambda: cancellation.cancel(uuid, reason))
         self._interrupt_ended()
-
-    def _work_recorded(self, value: str | None) -> None:
-        (self._burst.trigger if value == signals.MAY_WAIT else self._mailbox.post)()
 
     def _look(self) -> None:
         renewed = checked = time.monotonic()

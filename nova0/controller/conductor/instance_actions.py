@@ -22,11 +22,10 @@ def begin(
     data: dict[str, Any] | None = None,
     *,
     supersedes: bool = False,
-    may_wait: bool = False,
 ) -> OperationRow:
     """Record an operation of `kind` on a server and its action row. In a transaction of `Store.write`; the conductor
     takes it up after the commit, at once if it `supersedes` what is under way."""
-    signals.work_recorded(may_wait=may_wait)
+    signals.work_recorded()
     action = record_action(kinds.known()[kind].shown_as or kind, instance_uuid, context)
     return OperationRow.create(
         kind=kind,

@@ -10,12 +10,10 @@ from typing import Any
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.db.store import Topic, notify
 
-MAY_WAIT = "may wait"
 
-
-def work_recorded(*, may_wait: bool = False) -> None:
-    """Wake the engine after the commit. With `may_wait`, it wakes only when a burst of such commits has ended."""
-    notify(Topic.WORK, MAY_WAIT if may_wait else None)
+def work_recorded() -> None:
+    """Wake the engine after the commit."""
+    notify(Topic.WORK)
 
 
 def send(name: str, value: Any = None) -> int:

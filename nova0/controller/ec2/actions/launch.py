@@ -116,7 +116,6 @@ def run_instances(
         networks=[{"port": one.port.id} if one.port else {"uuid": one.subnet.network_id} for one in nics],
         security_groups=tuple(nics[0].groups),
         may_take_spare=False,
-        may_wait=True,
         flavor_name=instance_type,
         deletion_protected=disable_api_termination,
         delete_on_shutdown=instance_attributes.terminates(instance_initiated_shutdown_behavior),
