@@ -18,7 +18,7 @@ from nova0.controller.db.backends import factory
 from nova0.controller.db.migrations import runner
 from nova0.controller.db.store import Store
 from nova0.system import atomic_file
-from tests import postgresql, unpublished_writes, verified_lookups
+from tests import postgresql, unpublished_writes
 
 KINDS = ("sqlite", "postgresql")
 SETTINGS: dict[str, str] = {}  # of the run's server, until it is started
@@ -82,7 +82,6 @@ def open_store(file: Path) -> Store:
     create(where := location(file))
     store = factory.open_store(where)
     unpublished_writes.forbid(store)
-    verified_lookups.verify(store)
     return store
 
 

@@ -22,11 +22,6 @@ class RequestContext:
     def is_admin(self) -> bool:
         return "admin" in self.roles
 
-    @property
-    def lookup_key(self) -> tuple[str, str, frozenset[str]]:
-        """Return the values on which a `cached_lookup` for this caller may depend."""
-        return self.user_id, self.project_id, self.roles
-
     def can_see(self, project_id: str) -> bool:
         """Objects of another project do not exist for anyone but an admin; who has no project owns nothing."""
         return self.is_admin or (bool(self.project_id) and project_id == self.project_id)

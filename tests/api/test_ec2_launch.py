@@ -1,4 +1,4 @@
-"""RunInstances in the test's process, where `tests/verified_lookups.py` checks each cached look-up that it uses."""
+"""Tests RunInstances with a controller that runs in the test's process."""
 
 from dataclasses import replace
 from uuid import uuid4

@@ -10,7 +10,6 @@ from nova0.controller.cells.tables import CellRow
 from nova0.controller.compute import block_devices
 from nova0.controller.compute.create import CellRoute, Wanted
 from nova0.controller.db.image_tables import ImageRow
-from nova0.controller.db.lookups import cached_lookup
 from nova0.controller.db.network_tables import NetworkRow, PortRow
 from nova0.controller.errors import ApiError, BadRequest
 from nova0.controller.scheduler.values.hints import as_list
@@ -34,17 +33,12 @@ class SitesNeeded(BadRequest):
         self.resources = resources  # The keys are the IDs, and the values are the kinds.
 
 
-@cached_lookup
-def _has_cells() -> bool:
-    return bool(CellRow.where("TRUE LIMIT 1", names=("name",)))
-
-
 def decide(wanted: Wanted) -> CellRoute | None:
     """Return how to choose among the sites, or None if the server belongs on this cloud's own hosts.
 
     Call it inside a transaction. Raise SitesNeeded, or an ApiError if no site can satisfy the request.
     """
-    has_cells = _has_cells()
+    has_cells = bool(CellRow.where("TRUE LIMIT 1", names=("name",)))
     target = paths.parse(str(wanted.hints.get("target_cell", "")))
     if target not in ("", paths.LOCAL) and not topology.find_site(target):
         raise BadRequest(f"target_cell: there is no cell {target}. See `nova0 cell list`.")

@@ -6,7 +6,6 @@ from typing import Any
 
 from nova0.controller.context import RequestContext
 from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
-from nova0.controller.db.lookups import cached_lookup
 from nova0.controller.errors import BadRequest
 from nova0.controller.image import catalogue
 from nova0.objects.image import ImageRef
@@ -14,7 +13,6 @@ from nova0.objects.image import ImageRef
 _GIVEN_ON = ("kernel_id", "ramdisk_id")
 
 
-@cached_lookup
 def ref(image_id: str, context: RequestContext) -> ImageRef:
     """An active image the caller may use, with its kernel and ramdisk. Raises BadRequest in Nova's words."""
     row = find(image_id, context)
@@ -31,7 +29,6 @@ def ref(image_id: str, context: RequestContext) -> ImageRef:
     return found
 
 
-@cached_lookup
 def disk_bytes(image_id: str) -> int:
     """How large a disk the image needs: what a guest sees of it, or its bytes where that is not known."""
     row = ImageRow.one("id", image_id)

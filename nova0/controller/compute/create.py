@@ -24,7 +24,6 @@ from nova0.controller.conductor import instance_actions
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import new_id
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, KeypairRow
-from nova0.controller.db.lookups import cached_lookup
 from nova0.controller.db.network_tables import SecurityGroupRow
 from nova0.controller.errors import BadRequest, Forbidden
 from nova0.controller.hosts import zones
@@ -33,7 +32,7 @@ from nova0.controller.quota import check
 from nova0.controller.volume.servers import blank_disks
 from nova0.controller.volume.servers import life as volumes
 from nova0.objects import fields, instant, numa
-from nova0.objects.devices import GuestDevices, device_path
+from nova0.objects.devices import device_path
 from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Cdrom, Keypair, RootVolume
@@ -115,7 +114,10 @@ def boot(context: RequestContext, wanted: Wanted, route: CellRoute | None = None
         if device.get("source_type") == "image":
             boot_image.ref(device["uuid"], context)
     image = origin if isinstance(origin, ImageRef) else None
-    hardware = _hardware_for_image(context, wanted.flavor_id, image.id) if image else _hardware(flavor, origin)
+    if image:
+        check_has_disk(context, flavor, image)
+    check_fit(flavor, origin)
+    hardware = guest_devices.requested(flavor, origin.properties)
     guest_devices.check_block_devices(devices, hardware)
     spec = checked(
         ServerSpec(
@@ -202,19 +204,6 @@ def boot(context: RequestContext, wanted: Wanted, route: CellRoute | None = None
     return rows
 
 
-@cached_lookup
-def _hardware_for_image(context: RequestContext, flavor_id: str, image_id: str) -> GuestDevices:
-    flavor, image = flavor_for(context, flavor_id), boot_image.ref(image_id, context)
-    check_has_disk(context, flavor, image)
-    return _hardware(flavor, image)
-
-
-def _hardware(flavor: Flavor, origin: ImageRef | RootVolume) -> GuestDevices:
-    """Return the virtual devices of a server. Raise BadRequest if the flavor cannot run this root disk."""
-    check_fit(flavor, origin)
-    return guest_devices.requested(flavor, origin.properties)
-
-
 def _reservation_id() -> str:
     base = len(_RESERVATION_LETTERS)
     number = secrets.randbelow(base**8)
@@ -244,7 +233,6 @@ def _disks(
     return volumes.root_of(devices[0], context, beside_image=wanted.names_image), devices
 
 
-@cached_lookup
 def flavor_for(context: RequestContext, flavor_id: str) -> Flavor:
     """One that the caller may give a server. Raises BadRequest."""
     row = flavors.find(flavor_id, context)
@@ -357,7 +345,6 @@ def _check_place(spec: ServerSpec) -> None:
         raise BadRequest(f"Compute host {host} could not be found.")
 
 
-@cached_lookup
 def _security_groups(context: RequestContext, asked: tuple[str, ...], *, in_cell: bool) -> list[str]:
     """Return the requested names or IDs without repeats, or the default group. A cell may have groups of its own."""
     if not asked or in_cell:

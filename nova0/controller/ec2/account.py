@@ -43,7 +43,7 @@ class Account:
 
     def __init__(self, caller: Caller, region: str) -> None:
         self.caller, self.region, self.project_id = caller, region, caller.project_id
-        self.id, self.lookup_key = account_id(self.project_id), caller.context.lookup_key
+        self.id = account_id(self.project_id)
         self.after_commit: list[Callable[[Caller], object]] = []  # These calls get a caller outside the transaction.
         self._rows: dict[Kind[Any], dict[str, Any]] = {}
         self._records: dict[str, RecordRow] = {}

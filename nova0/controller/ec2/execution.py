@@ -8,7 +8,6 @@ from dataclasses import replace
 import msgspec
 
 from nova0.controller.caller import Caller
-from nova0.controller.db.lookups import cached_lookup
 from nova0.controller.ec2 import kinds, policy, transaction
 from nova0.controller.ec2.account import Account, Item, derived_id, invalid
 from nova0.controller.ec2.actions import vpcs
@@ -73,7 +72,7 @@ def execute(caller: Caller, region: str, action: Action, parameters: Item) -> It
     needs_vpc = not action.is_read or ("member" in caller.context.roles and not is_dry_run)
 
     def attempt(account: Account) -> Item:
-        if needs_vpc and not _has_default_vpc(account):
+        if needs_vpc and not account.record(kinds.default_vpc_id(account)).data:
             if not is_dry_run:
                 raise _NoDefaultVpc
             _create_default_vpc(account)  # It is rolled back with the rest.
@@ -119,11 +118,6 @@ def _create_default_vpc(account: Account) -> None:
     account.caller = replace(caller, context=replace(caller.context, roles=frozenset({"reader", "member"})))
     vpcs.create_default(account)
     account.caller = caller
-
-
-@cached_lookup
-def _has_default_vpc(account: Account) -> bool:
-    return bool(account.record(kinds.default_vpc_id(account)).data)
 
 
 def _once(account: Account, action: Action, parameters: Item, arguments: Item) -> Item:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from nova0.controller.compute import flavors
 from nova0.controller.compute.service import flavors as service
 from nova0.controller.db.compute_tables import FlavorRow, InstanceRow
-from nova0.controller.db.lookups import cached_lookup
 from nova0.controller.ec2 import kinds
 from nova0.controller.ec2.account import Account, invalid
 from nova0.controller.errors import AwsError, Forbidden
@@ -31,7 +30,6 @@ def sizes(account: Account) -> dict[str, tuple[int, int]]:
     return TYPES | {row.name: (row.vcpus, row.memory_mb) for row in _flavors(account)}
 
 
-@cached_lookup
 def flavor_for(account: Account, name: str, root_gb: int) -> FlavorRow:
     """Return the flavor for a type. For one of AWS's types, it has a root disk of at least `root_gb`."""
     for row in _flavors(account, "name = ?", name):

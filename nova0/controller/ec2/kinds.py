@@ -10,7 +10,6 @@ from nova0.controller.compute import boot_image
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow, KeypairRow
 from nova0.controller.db.image_tables import ImageRow
-from nova0.controller.db.lookups import cached_lookup
 from nova0.controller.db.network_tables import PortRow, SecurityGroupRow, SecurityGroupRuleRow, SubnetRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.ec2.account import Account, Kind, T, derived_id
@@ -39,14 +38,12 @@ def default_vpc_id(account: Account) -> str:
     return derived_id("vpc", account.project_id)
 
 
-@cached_lookup
 def vpc_of(account: Account, id: str) -> str:
     """Return the VPC of a subnet or security group. Whatever EC2 did not create is in the default VPC."""
     vpc_id = account.record(id).data.get("vpc")
     return str(vpc_id) if vpc_id and vpc_id in account.all(VPC) else default_vpc_id(account)
 
 
-@cached_lookup
 def image_id(account: Account, uuid: str, prefix: str = "ami") -> str:
     """Return an image's ID. If an older image has the same short hash, this one has a long ID instead."""
     short = ec2_image_id(uuid, prefix)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from nova0.controller.db.lookups import cached_lookup
 from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
 from nova0.controller.ec2 import kinds
 from nova0.controller.ec2.account import Account
@@ -23,7 +22,6 @@ _DEFAULT_EXTERNAL = """
 """
 
 
-@cached_lookup
 def find_network_id(account: Account) -> str | None:
     """Return the external network that gateways and public addresses use."""
     rows = NetworkRow.where(_DEFAULT_EXTERNAL, account.project_id, account.project_id, names=("id",))

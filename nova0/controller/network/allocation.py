@@ -11,7 +11,6 @@ import peewee
 
 from nova0.controller import errors
 from nova0.controller.db.base_table import new_id, now
-from nova0.controller.db.lookups import cached_lookup
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow, SubnetRow
 from nova0.controller.db.operation_tables import FactRow
 from nova0.controller.db.sql.connection import DATABASE
@@ -74,7 +73,6 @@ def new_mac(network_id: str) -> str:
     )
 
 
-@cached_lookup
 def subnets_of(network_id: str) -> list[SubnetRow]:
     """The oldest first: in that order their addresses are given."""
     return SubnetRow.where("network_id = ? ORDER BY created_at, id", network_id)

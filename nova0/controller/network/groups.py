@@ -10,7 +10,6 @@ from typing import Any
 
 from nova0.controller import errors
 from nova0.controller.db.base_table import placeholders
-from nova0.controller.db.lookups import cached_lookup
 from nova0.controller.db.network_tables import AddressGroupRow, DefaultRuleRow, SecurityGroupRow, SecurityGroupRuleRow
 from nova0.controller.network import revision
 from nova0.objects.network.topology import Rule
@@ -55,7 +54,6 @@ def make(**values: Any) -> SecurityGroupRow:
     return row
 
 
-@cached_lookup
 def ids_of(names_or_ids: list[str], project_id: str) -> list[str]:
     """Ids of groups named in a request; none named: the default group. ApiError 400 unknown, 409 ambiguous."""
     if not names_or_ids:

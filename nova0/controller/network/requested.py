@@ -6,7 +6,6 @@ from typing import Any
 
 from nova0.controller import errors
 from nova0.controller.context import RequestContext
-from nova0.controller.db.lookups import cached_lookup
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow, SubnetRow
 from nova0.controller.network import addresses, allocation, gateway_ports, sharing
 from nova0.controller.network.extensions import ipv6
@@ -70,7 +69,6 @@ def _only_network(context: RequestContext, count: int, *, must: bool) -> Wanted 
     return [entry]
 
 
-@cached_lookup
 def _usable_subnets(context: RequestContext, network_id: str) -> list[SubnetRow]:
     """Return the subnets of a network. Raise ApiError unless the caller may connect a server to it."""
     row = NetworkRow.one("id", network_id)

@@ -7,7 +7,6 @@ from typing import Any
 from nova0.controller import errors
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.db.lookups import cached_lookup
 from nova0.controller.db.network_tables import NetworkRow, PortBindingRow, PortRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.network import addresses, allocation
@@ -106,7 +105,6 @@ def _make(
     )
 
 
-@cached_lookup
 def _network(id: str) -> NetworkRow:
     """Return the columns of a network that a new port needs. Raise BadRequest if it cannot get a server's port."""
     if not (rows := NetworkRow.where("id = ?", id, names=("id", "port_security_enabled"))):

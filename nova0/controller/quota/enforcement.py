@@ -6,7 +6,6 @@ from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from nova0.controller.db.base_table import placeholders
-from nova0.controller.db.lookups import cached_lookup
 from nova0.controller.db.sql.connection import DATABASE
 
 UNLIMITED = -1
@@ -40,18 +39,13 @@ def effective_limits(
     unified limit and the project's quota. `unified_names` translates the resource names of unified limits.
     """
     limits = dict(defaults)
-    for priority, _, name, value in _overrides(service_ids, project_id):
+    query = _OVERRIDES.format(services=placeholders(len(service_ids)))
+    for priority, _, name, value in DATABASE.rows(query, (project_id, *service_ids, project_id)):
         if unified_names and priority in (0, 2):
             name = unified_names.get(name, name)
         if name in limits:
             limits[name] = value
     return limits
-
-
-@cached_lookup
-def _overrides(service_ids: tuple[str, ...], project_id: str) -> list[tuple[int, str, str, int]]:
-    query = _OVERRIDES.format(services=placeholders(len(service_ids)))
-    return list(DATABASE.rows(query, (project_id, *service_ids, project_id)))
 
 
 def exceeded(

@@ -14,7 +14,6 @@ from oslo_config import cfg
 
 from nova0.config import CONF, declare
 from nova0.controller.db.compute_tables import KeypairRow, QuotaRow, UserQuotaRow
-from nova0.controller.db.lookups import cached_lookup
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.identity.catalog_ids import id_of
 from nova0.controller.quota.enforcement import UNLIMITED, effective_limits
@@ -127,7 +126,6 @@ def set_limits(project_id: str, limits: dict[str, int]) -> None:
         ).execute()
 
 
-@cached_lookup
 def of_user(project_id: str, user_id: str) -> dict[str, int]:
     """Only those that are set for it."""
     rows = UserQuotaRow.where("project_id = ? AND user_id = ?", project_id, user_id)

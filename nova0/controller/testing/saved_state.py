@@ -5,9 +5,7 @@ from __future__ import annotations
 import shutil
 import sqlite3
 from pathlib import Path
-from typing import cast
 
-from nova0.controller.db.backends.sqlite import SqliteStore
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Store
 from nova0.controller.image import storage
@@ -36,7 +34,6 @@ class SavedState:
         """The commit mark goes on: hosts obey no store that is older than one they knew."""
         mark = DATABASE.commit_mark()
         self._pages.backup(DATABASE.connection())
-        cast(SqliteStore, self._store).lookups.invalidate()  # Copying pages fires no trigger.
         DATABASE.set_commit_mark(mark)
 
     def _restore_images(self) -> None:

@@ -15,7 +15,6 @@ from typing import Any, TypeVar
 import gevent
 import peewee
 
-from nova0.controller.db.lookups import LookupCache
 from nova0.controller.db.sql.connection import DATABASE, Connection, Result
 from nova0.controller.db.store import Store, StoreDamaged, StoreUnavailable
 from nova0.system.clock import until_next
@@ -160,7 +159,6 @@ class SqliteStore(Store):
     def __init__(self, path: Path) -> None:
         self.path = path
         writing = SqliteConnection(path, write=True)
-        self.lookups = LookupCache(writing)
         self._file = os.stat(path)
         self._emptying: gevent.Greenlet | None = None
         self._inline: InlineConnection | None = None  # It is None while a closure uses it.
@@ -240,7 +238,6 @@ class SqliteStore(Store):
         super()._open(connection)
         connection.execute_sql("INSERT OR IGNORE INTO fact (name, value) VALUES ('commit_mark', '0')")
         self._make_shrinkable()
-        self.lookups.watch()
         # `begin_alone` asks again each millisecond. SQLite's own pauses grow to 100, and it would miss the short gaps
         # between another process's commits.
         connection.execute_sql("PRAGMA busy_timeout = 1")
@@ -262,18 +259,16 @@ class SqliteStore(Store):
         connection.begin_alone()
         native, mark = connection.connection(), None
         before = native.total_changes
-        with self.lookups.transaction():
-            for job in jobs:
-                if len(jobs) > 1:
-                    connection.execute_sql("SAVEPOINT job")
-                self._run(job)
-                if job.error is not None:
-                    self.lookups.invalidate()  # The closure may have modified a cached row that it meant to save.
-                    if len(jobs) == 1 or not native.in_transaction:  # On a full disk, SQLite may have rolled back.
-                        raise job.error
-                    connection.execute_sql("ROLLBACK TO job")
-                if len(jobs) > 1:
-                    connection.execute_sql("RELEASE job")
+        for job in jobs:
+            if len(jobs) > 1:
+                connection.execute_sql("SAVEPOINT job")
+            self._run(job)
+            if job.error is not None:
+                if len(jobs) == 1 or not native.in_transaction:  # On a full disk, SQLite may have rolled back.
+                    raise job.error
+                connection.execute_sql("ROLLBACK TO job")
+            if len(jobs) > 1:
+                connection.execute_sql("RELEASE job")
         if native.total_changes != before:
             mark = int(connection.rows(_NEXT_MARK)[0][0])
         connection.execute_sql("ROLLBACK" if mark is None else "COMMIT")

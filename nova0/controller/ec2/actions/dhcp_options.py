@@ -6,7 +6,6 @@ import re
 from collections.abc import Sequence
 from ipaddress import IPv4Address
 
-from nova0.controller.db.lookups import cached_lookup
 from nova0.controller.db.network_tables import PortRow, SubnetRow
 from nova0.controller.ec2 import kinds
 from nova0.controller.ec2.account import Account, Item, in_use, invalid, random_id
@@ -95,7 +94,6 @@ def name_servers(account: Account, vpc_id: str) -> list[str]:
     return servers or ([] if account.record(vpc_id).data.get("dns_support", True) else [NO_DNS])
 
 
-@cached_lookup
 def port_options(account: Account, vpc_id: str) -> list[Item]:
     return [
         {"opt_name": _PORT_OPTIONS[key], "opt_value": ",".join(_words(values))}

@@ -10,7 +10,6 @@ from nova0.controller.compute.block_devices import Device
 from nova0.controller.compute.service import servers
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.image_tables import ImageRow
-from nova0.controller.db.lookups import cached_lookup
 from nova0.controller.db.network_tables import PortRow, SubnetRow
 from nova0.controller.ec2 import instance_types, kinds, public_ips, zones
 from nova0.controller.ec2.account import Account, Item, bad_combination, invalid
@@ -101,7 +100,7 @@ def run_instances(
     name = next((one.get("Value", "") for one in wanted_tags[INSTANCE] if one.get("Key") == tags.NAME), "")
     flavor = instance_types.flavor_for(account, instance_type, images.root_gb(image))
     disks = launch_disks.merged(account, image, block_device_mappings)
-    root_image, devices = _devices(image, disks) if disks else _default_devices(account, image_id)
+    root_image, devices = _devices(image, disks)
     wanted = create.Wanted(
         name=name[:200].strip() or "instance",
         flavor_id=flavor.flavor_id,
@@ -153,7 +152,6 @@ def run_instances(
     return instances.reservation(account, rows[0].reservation_id, list(items.values()))
 
 
-@cached_lookup
 def _image(account: Account, id: str) -> ImageRow:
     if (row := account.get(kinds.IMAGE, id)).status != "active":
         raise AwsError("InvalidAMIID.Unavailable", f"The image '{id}' is not available.")
@@ -164,16 +162,6 @@ def _devices(image: ImageRow, disks: list[launch_disks.Disk]) -> tuple[str, list
     """Return the image ID and the block devices for the Compute service. The ID is "" if the root is a new volume."""
     root_image, devices = block_devices.normalised(image.id, [], [one.device for one in disks])
     return image.id if image.properties.get(block_devices.PROPERTY) else root_image, devices
-
-
-@cached_lookup
-def _default_devices(account: Account, image_id: str) -> tuple[str, list[Device]]:
-    return _devices(_image(account, image_id), [])
-
-
-@cached_lookup
-def _subnet(account: Account, id: str) -> SubnetRow:
-    return account.get(SUBNET, id)
 
 
 def _interfaces(account: Account, wanted: Sequence[Item], group_names: Sequence[str]) -> list[_Interface]:
@@ -190,7 +178,7 @@ def _interfaces(account: Account, wanted: Sequence[Item], group_names: Sequence[
         held = [SUBNET.id_of(each.subnet_id) for each in router_ports.held_by(port.id)] if port else []
         if not (subnet_id := held[0] if held else one.get("SubnetId") or subnets.default_id(account)):
             raise AwsError("MissingInput", "No subnets found for the default VPC. Please specify a subnet.")
-        subnet, vpc_id = _subnet(account, subnet_id), kinds.vpc_of(account, subnet_id)
+        subnet, vpc_id = account.get(SUBNET, subnet_id), kinds.vpc_of(account, subnet_id)
         groups = [] if port else security_groups.for_interface(account, vpc_id, one.get("Groups", ()), group_names)
         found.append(_Interface(one, port, subnet, vpc_id, groups))
     return found
@@ -199,7 +187,7 @@ def _interfaces(account: Account, wanted: Sequence[Item], group_names: Sequence[
 def _zone(account: Account, name: str | None, subnet_id: str) -> tuple[str, str] | None:
     """Return the requested name and the zone that it selects. A subnet that was created in a zone determines both."""
     zone = (name, zones.resolve(account, name)) if name else None
-    of_subnet = subnets.settings(account, subnet_id).get("zone")
+    of_subnet = account.record(subnet_id).data.get("zone")
     if zone and of_subnet and zone[1] != of_subnet[1]:
         raise invalid(f"Subnet '{subnet_id}' is in the availability zone {of_subnet[0]}, not {name}.")
     return zone or of_subnet

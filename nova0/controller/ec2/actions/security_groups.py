@@ -6,7 +6,6 @@ import re
 from collections import defaultdict
 from collections.abc import Sequence
 
-from nova0.controller.db.lookups import cached_lookup
 from nova0.controller.db.network_tables import SecurityGroupRow, SecurityGroupRuleRow
 from nova0.controller.ec2 import kinds, permissions
 from nova0.controller.ec2.account import Account, Item, in_use, invalid, missing, rows_in
@@ -108,7 +107,6 @@ def name_of(account: Account, row: SecurityGroupRow) -> str:
     return DEFAULT if data.get("is_default") and data["vpc"] in account.all(kinds.VPC) else str(row.name)
 
 
-@cached_lookup
 def names_by_uuid(account: Account) -> dict[str, str]:
     return {row.id: name_of(account, row) for row in account.select(GROUP, ()).values()}
 
@@ -129,7 +127,6 @@ def get(account: Account, id: str, name: str = "", vpc_id: str = "") -> Security
     raise AwsError(GROUP.not_found, f"The security group '{name}' does not exist in VPC '{vpc_id}'")
 
 
-@cached_lookup
 def for_interface(account: Account, vpc_id: str, ids: Sequence[str], names: Sequence[str] = ()) -> list[str]:
     """Return the UUIDs of the groups for a network interface. Without any, it gets the default group of its VPC."""
     if not (ids or names) and vpc_id == kinds.default_vpc_id(account):

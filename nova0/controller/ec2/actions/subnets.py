@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from ipaddress import IPv4Network
 
-from nova0.controller.db.lookups import cached_lookup
 from nova0.controller.db.network_tables import SubnetRow
 from nova0.controller.ec2 import kinds, permissions, public_ips, zones
 from nova0.controller.ec2.account import Account, Item, in_use, missing
@@ -91,7 +90,6 @@ def in_vpc(account: Account, vpc_id: str) -> dict[str, SubnetRow]:
     return {id: row for id, row in account.select(SUBNET, ()).items() if kinds.vpc_of(account, id) == vpc_id}
 
 
-@cached_lookup
 def default_id(account: Account) -> str | None:
     """Return the oldest subnet of the default VPC. The project's own subnets come before shared ones."""
     rows = in_vpc(account, kinds.default_vpc_id(account))
@@ -100,16 +98,10 @@ def default_id(account: Account) -> str | None:
 
 def maps_public_ips(account: Account, id: str) -> bool:
     """Return whether new instances get a public address. The default subnet does that if the cloud can provide one."""
-    if (chosen := settings(account, id).get("public_ips")) is not None:
+    if (chosen := account.record(id).data.get("public_ips")) is not None:
         return bool(chosen)
     network_id = public_ips.find_network_id(account) if id == default_id(account) else None
     return network_id is not None and public_ips.can_reach(account, account.get(SUBNET, id), network_id)
-
-
-@cached_lookup
-def settings(account: Account, id: str) -> Item:
-    """Return the data of a subnet's record."""
-    return dict(account.record(id).data)
 
 
 def _describe(account: Account, id: str, row: SubnetRow) -> Item:
