@@ -6,7 +6,7 @@ commit is the default one and all parts ran.
 
 from __future__ import annotations
 
-from api import READS, rate, uncached  # This import applies gevent's patches, so it comes first.
+from api import READS, rate  # This import applies gevent's patches, so it comes first.
 
 # isort: split
 import argparse
@@ -95,9 +95,7 @@ def requests(commands: list[Command], rounds: int) -> Samples:
             yield "POST to ACTIVE, ms", version, 1000 * one.active_after("single")
         for version, one in turns(rounds):
             yield "boots per second", version, one.crowd(CONCURRENT_BOOTS)
-        paths = {name: path for name, (path, _) in READS.items()}
-        paths |= {f"{name}, uncached": uncached(path) for name, path in paths.items()}
-        for name, path in paths.items():
+        for name, (path, _) in READS.items():
             for version, one in turns(rounds):
                 yield f"{name}, requests/s", version, rate(one, "GET", path.format(shown[version]), seconds=LOAD_S)
 

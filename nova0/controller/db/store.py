@@ -179,10 +179,6 @@ class Store(ABC):
         """
         return self.read(closure)
 
-    def data_version(self) -> int | None:
-        """Return a number that changes with each commit of any process, or None if that cannot be known cheaply."""
-        return None
-
     def maintain(self, function: Callable[[], T]) -> T:
         """Run once on the writing connection, outside any transaction: for what concerns the database, not its rows."""
         return self._writer.submit(function)

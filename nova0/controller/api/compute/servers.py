@@ -10,10 +10,10 @@ import msgspec
 from msgspec import UNSET
 
 from nova0.controller.api import paging
-from nova0.controller.api.compute import response_cache, server_query
+from nova0.controller.api.compute import server_query
 from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.api.compute.views import server as views
-from nova0.controller.api.request import Answer, Request
+from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute import instances, long_poll, server_filters
 from nova0.controller.compute.service import servers as service
@@ -25,34 +25,29 @@ PIECE = 250  # servers read from the store and shown at once
 
 
 @route("GET", "/servers", needs="reader", query=schemas.QUERY, query_strict="2.75", returns={"servers": list})
-def brief_list(request: Request) -> Answer:
+def brief_list(request: Request) -> dict[str, Any]:
     """Id, name and links."""
-    page = partial(_page, request, lambda rows: None, lambda row, known: views.brief_text(request, row), brief=True)
-    return response_cache.respond(request, lambda: (page(), True))
+    return _page(request, lambda rows: None, lambda row, known: views.brief_text(request, row), brief=True)
 
 
 @route("GET", "/servers/detail", needs="reader", query=schemas.QUERY, query_strict="2.75", returns={"servers": list})
-def full_list(request: Request) -> Answer:
+def full_list(request: Request) -> dict[str, Any]:
     """Everything."""
-    page = partial(_page, request, partial(views.gather, request), partial(views.full_text, request))
-    return response_cache.respond(request, lambda: (page(), True))
+    return _page(request, partial(views.gather, request), partial(views.full_text, request))
 
 
 @route("GET", "/servers/<server_id>", needs="reader", returns={"server": object})
-def show(request: Request, server_id: str) -> Answer:
+def show(request: Request, server_id: str) -> dict[str, Any]:
     """What is about to be done is waited for, unless the request says `Prefer: wait=0`."""
 
     def closure() -> tuple[InstanceRow, views.Gathered, float | None]:
         row = instances.get(server_id, request.context, in_cell=True)
         return row, views.gather(request, [row], one=True), long_poll.began(row)
 
-    def build() -> tuple[dict[str, Any], bool]:
-        row, known, began = request.store.read_short(closure)
-        if request.header("Prefer") != "wait=0" and request.services.long_poll.wait(row.uuid, began):
-            row, known, _ = request.store.read_short(closure)
-        return {"server": views.full_text(request, row, known, one=True)}, began is None
-
-    return response_cache.respond(request, build)
+    row, known, began = request.store.read_short(closure)
+    if request.header("Prefer") != "wait=0" and request.services.long_poll.wait(row.uuid, began):
+        row, known, _ = request.store.read_short(closure)
+    return {"server": views.full_text(request, row, known, one=True)}
 
 
 @route("PUT", "/servers/<server_id>", needs="member", body=schemas.UPDATE, returns={"server": dict})

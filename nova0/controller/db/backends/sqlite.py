@@ -198,11 +198,6 @@ class SqliteStore(Store):
             raise job.error
         return job.value  # type: ignore[no-any-return]
 
-    def data_version(self) -> int | None:
-        with contextlib.suppress(peewee.DatabaseError):
-            return self._inline.rows("PRAGMA data_version")[0][0] if self._inline else None
-        return None
-
     def _read_short_on_thread(self, closure: Callable[[], T]) -> T:
         self._short_reads_on_thread += 1
         try:

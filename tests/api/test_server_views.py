@@ -1,8 +1,7 @@
-"""Tests that cached responses about servers equal those that the database would give."""
+"""Tests that a response about servers is current, and depends on who asks."""
 
 import pytest
 
-from nova0.controller.api.compute import response_cache, servers
 from tests import stores
 
 pytestmark = pytest.mark.once
@@ -10,18 +9,7 @@ pytestmark = pytest.mark.once
 
 @pytest.fixture(scope="module")
 def server(compute):
-    return compute.boot("cached")
-
-
-def test_an_unchanged_list_is_not_read_again_even_after_the_cache_was_full(cloud, server, monkeypatch):
-    monkeypatch.setattr(response_cache, "MAX_RESPONSES", 2)
-    for limit in range(1, 5):
-        assert cloud.demo.get(f"/v2.1/servers?limit={limit}").ok
-    reads, page = [], servers._page
-    monkeypatch.setattr(servers, "_page", lambda *args, **more: reads.append(1) or page(*args, **more))
-    bodies = [cloud.demo.get("/v2.1/servers/detail").json() for _ in range(20)]
-    assert all(body["servers"][0]["id"] == server for body in bodies)
-    assert 0 < len(reads) < 10  # The controller's own commits also empty the cache.
+    return compute.boot("shown")
 
 
 @pytest.mark.parametrize("path", ["", "/detail", "/{}"])
