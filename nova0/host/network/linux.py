@@ -200,8 +200,6 @@ class LinuxNetworkDriver(Builder):
             if all(other.id != port.id for other in view.ports):  # else the view knows its rules better
                 self._change_ports(view, (*view.ports, port))
             self._bridges.plug(port, view.bridge, veth=veth)
-            if self._firewall.has_rules:
-                self._load_rules()  # This adds the device's hooks to the flow cache.
             port = next((other for other in view.ports if other.id == port.id), port)
             if port.limits:
                 shaping.shape(self.host, self.cluster_id, port)

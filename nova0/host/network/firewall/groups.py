@@ -14,7 +14,6 @@ from nova0.host.network.firewall import marks
 from nova0.host.network.firewall.nft import Set, Table, any_of, ranges
 from nova0.objects.network.topology import WITH_PORTS, Port, Rule, protocol_of
 
-MEMBERS = "members"  # The names of the sets of remote groups begin with this.
 _ANSWERS = {"icmp": {8: 0, 13: 14, 15: 16, 17: 18}, "icmpv6": {128: 129, 139: 140}}  # types, by that of the request
 
 
@@ -64,7 +63,7 @@ class Groups:
         if rule.remote_id is None:
             found = ranges(rule.remotes, version)
             return [any_of(found)] if found else []
-        name = f"{MEMBERS}{version}_{self._word}_{rule.remote_id.replace('-', '')}"
+        name = f"members{version}_{self._word}_{rule.remote_id.replace('-', '')}"
         if name not in self._table.sets:
             single = [one for one in rule.remotes if "/" not in one and (":" in one) == (version == 6)]
             self._table.sets[name] = Set.of(f"type ipv{version}_addr", single if version == 4 else map(_short, single))

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import _socket
 import logging
 from collections.abc import Sequence
 
 from nova0.host.network.firewall import frames, nft, packets
-from nova0.host.network.firewall.flow_cache import FlowCache
 from nova0.host.network.firewall.packets import Carried, Ways
 from nova0.host.network.kernel_events import KernelEvents
 from nova0.objects.errors import NetworkError
@@ -23,8 +21,6 @@ class Firewall:
         self.events: KernelEvents | None = None  # of the host, once it is open
         self._loaded: nft.Ruleset | None = None  # None: what the kernel has is not known
         self._parts: dict[str, tuple[NetworkView, nft.Table]] = {}
-        self._flow_cache: FlowCache | None = FlowCache()  # It is None if this kernel has refused its table.
-        self._devices: dict[str, int] = {}  # These are the interface indexes at the time of the last load.
 
     @property
     def has_rules(self) -> bool:
@@ -56,22 +52,7 @@ class Firewall:
     ) -> None:
         """Load the rules, incrementally if the loaded state is known. `nics` is the table that separates the physical
         NICs, if one is needed. Raises NetworkError, in which case nothing has changed."""
-        rules = self.ruleset(carried, routers, ways) | ({"ip": nics} if nics else {})
-        if self._flow_cache is None or not carried:
-            self._load(rules)
-            return
-        before, self._devices = self._devices, _devices()
-        if any(before.get(name, index) != index for name, index in self._devices.items()):
-            self._loaded = None  # The hooks of a recreated device must be created again.
-        try:
-            self._load(rules | {"netdev": self._flow_cache.table(self._parts.values(), self._devices)})
-        except NetworkError as error:
-            self._load(rules)  # The security rules must not depend on the cache.
-            if _devices() == self._devices:  # Otherwise a device has just been deleted, and the next load succeeds.
-                LOG.warning("%s; UDP is forwarded without the flow cache until nova0 restarts", error)
-                self._flow_cache = None
-
-    def _load(self, wanted: nft.Ruleset) -> None:
+        wanted = self.ruleset(carried, routers, ways) | ({"ip": nics} if nics else {})
         known, self._loaded = self._loaded if self.is_intact() else None, None
         if known and known.keys() - wanted.keys():  # An incremental change cannot delete a table.
             known = None
@@ -85,8 +66,3 @@ class Firewall:
             nft.load(self.host, nft.whole(self._name, wanted))
         if self.events is None or self.events.rules() <= 1:  # else others changed them at the same time
             self._loaded = wanted
-
-
-def _devices() -> dict[str, int]:
-    """Return the interface indexes of the host's taps and tunnels by name."""
-    return {name: index for index, name in _socket.if_nameindex() if name.startswith(("n0t", "n0x"))}

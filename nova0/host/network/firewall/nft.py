@@ -14,7 +14,7 @@ from nova0.objects.fields import holds_control
 from nova0.system import programs
 
 NAMESPACE_TABLE = "nova0"  # in the namespace of each network and router
-_FAMILIES = ("bridge", "inet", "ip", "netdev")
+_FAMILIES = ("bridge", "inet", "ip", "netdev")  # Release 0.2.0 has a netdev table, which an upgrade must delete.
 Range = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
@@ -105,8 +105,6 @@ def _changes(where: str, old: Table, new: Table) -> list[str]:
         if old.sets.get(name) != wanted:
             lines += _elements(f"{where} {name}", old.sets.get(name), wanted)
     gone = [name for name in old.chains if name not in new.chains]
-    if where.startswith("netdev "):  # Older kernels delete a device's chains together with the device.
-        lines += [f"add chain {where} {name}" for name in gone]
     lines += [*rules, *(f"flush chain {where} {name}" for name in gone)]
     lines += [f"delete {_kind(one)} {where} {name}" for name, one in old.sets.items() if name not in new.sets]
     return lines + [f"delete chain {where} {name}" for name in gone]
