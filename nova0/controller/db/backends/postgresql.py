@@ -18,7 +18,6 @@ from gevent import monkey
 
 from nova0.controller.db.backends.postgresql_connection import (
     BEGIN_ALONE,
-    BEGIN_READING,
     BEGIN_SHARED,
     LIMIT_IDLE_TIME,
     PostgresqlConnection,
@@ -92,16 +91,16 @@ class PostgresqlStore(Store):
         def attempt() -> None:
             if connection.is_closed():
                 self._has_everything(connection)
-            connection.defer(BEGIN_READING)
+            connection.begin_reading()
             shared: dict[object, object] = {}
             for job in jobs * (2 if self._twice else 1):
                 job.tags["shared"] = shared
                 self._run(job)
                 if self._statement_failed(connection, job):
                     connection.abandon()
-                    connection.defer(BEGIN_READING)
+                    connection.begin_reading()
                     shared = {}
-            connection.end_reading()
+            connection.execute_sql("COMMIT")  # A rollback would make psycopg drop its prepared statements.
 
         self._with_retries(connection, jobs, attempt)
 
@@ -144,15 +143,13 @@ class PostgresqlStore(Store):
         self._committed(jobs, wrote[0][0] if wrote else None)
 
     def _begin(self, connection: PostgresqlConnection, *, alone: bool) -> None:
-        if alone:
-            connection.execute_sql("; ".join([BEGIN_ALONE, LIMIT_IDLE_TIME, *self._check_epoch]))
-        else:
-            connection.defer(*BEGIN_SHARED, _LIMIT_LOCK_TIME, LIMIT_IDLE_TIME, *self._check_epoch)
+        begin = [BEGIN_ALONE] if alone else [BEGIN_SHARED, _LIMIT_LOCK_TIME]
+        connection.execute_sql("; ".join([*begin, LIMIT_IDLE_TIME, *self._check_epoch]))
 
     def _run_each(self, connection: PostgresqlConnection, jobs: list[Job], of_all: tuple[str, ...]) -> None:
         for job in jobs:
             if len(jobs) > 1:
-                connection.defer(*([] if job is jobs[0] else ["RELEASE job"]), "SAVEPOINT job")
+                connection.execute_sql("SAVEPOINT job" if job is jobs[0] else "RELEASE job; SAVEPOINT job")
             self._run(job)
             self._statement_failed(connection, job, of_all)
             if job.error is not None and len(jobs) > 1:

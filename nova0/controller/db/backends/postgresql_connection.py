@@ -10,18 +10,19 @@ import gevent
 import peewee
 import psycopg
 from psycopg.conninfo import conninfo_to_dict
+from psycopg.pq import TransactionStatus
 from psycopg.types.numeric import IntLoader
 
-from nova0.controller.db.backends.postgresql_statements import Statements
+from nova0.controller.db.backends.postgresql_session import Session
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.store import StoreUnavailable
 
 OLDEST = 15
+MAX_PREPARED = 400
 # Every transaction that writes holds this table's lock: shared with the others, or alone. LOCK takes no snapshot, so
 # who had to wait sees what those before did.
 BEGIN_ALONE = "BEGIN ISOLATION LEVEL SERIALIZABLE; LOCK TABLE schema_version IN SHARE ROW EXCLUSIVE MODE"
-BEGIN_SHARED = ("BEGIN ISOLATION LEVEL SERIALIZABLE", "LOCK TABLE schema_version IN ROW EXCLUSIVE MODE")
-BEGIN_READING = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY"
+BEGIN_SHARED = "BEGIN ISOLATION LEVEL SERIALIZABLE; LOCK TABLE schema_version IN ROW EXCLUSIVE MODE"
 # A process that stands still in a transaction can hold up the others for this many milliseconds.
 LIMIT_IDLE_TIME = "SET LOCAL idle_in_transaction_session_timeout = 5000"
 _OUTSIDE_SCHEMA = {"schema_version", "store_writer", "leader_lease", "known_controller", "shared_setting"}
@@ -35,9 +36,9 @@ _FIRST_TABLES = """
 """
 _SETTINGS = """
     SET jit = off; SET standard_conforming_strings = on; SET extra_float_digits = 3; SET lock_timeout = 0;
-    SET plan_cache_mode = auto; SET default_transaction_isolation = 'read committed';
+    SET default_transaction_isolation = 'read committed';
+    SET plan_cache_mode = force_custom_plan;  -- A generic plan for an almost empty table would outlive its growth.
     SET random_page_cost = 1.1;  -- a store fits in memory: else a page's addresses are found by reading them all
-    SET enable_seqscan = off;  -- A new table has no statistics yet, and would be read whole for each row of a join.
     SET client_connection_check_interval = 500;  -- ms: what we have given up on shall not go on there
     SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'
 """
@@ -89,7 +90,6 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
         self.shown = f"postgresql://{place}/{given.get('dbname', '')}"
         self.timeout_s = timeout_s
         self.failure: Exception | None = None
-        self._deferred: list[str] = []
         self._options = {
             "target_session_attrs": "read-write",  # of several hosts, the primary
             "connect_timeout": max(2, math.ceil(timeout_s / 3)),
@@ -99,7 +99,7 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
         }
         super().__init__(self.shown, thread_safe=False, prefer_psycopg3=True)
 
-    def _connect(self) -> psycopg.Connection[Any]:
+    def _connect(self) -> Session:
         # The last primary is tried first, because each dead host before it would cost the whole connection timeout.
         lists = {
             name: str(self._options[name]).split(",") for name in ("host", "hostaddr", "port") if name in self._options
@@ -107,15 +107,15 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
         first = _last_primary.get(self.shown, 0)
         rotated: dict[str, Any] = {name: ",".join(values[first:] + values[:first]) for name, values in lists.items()}
         try:
-            made = psycopg.connect(autocommit=True, **self._options | rotated)
+            made = Session.connect(autocommit=True, **self._options | rotated)
         finally:
             if not (hub := gevent.get_hub()).main_hub:  # made for this thread while it waited; it holds descriptors
                 hub.destroy(destroy_loop=True)
+        made.timeout_s, made.prepared_max = self.timeout_s, MAX_PREPARED
         made.adapters.register_loader("numeric", IntLoader)  # sums of integers
         try:
             self._check_server(made.info)
-            self._runner = Statements(made, self.timeout_s)
-            self._runner.run(_SETTINGS)
+            made.run(_SETTINGS)
         except BaseException:
             made.close()
             raise
@@ -137,33 +137,17 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
 
     def execute_sql(self, sql: str, params: Any = None) -> Any:
         self.statements += 1
-        before, self._deferred = self._deferred, []
         try:
-            self.connection()
-            self._runner.timeout_s = self.timeout_s
-            try:
-                return self._runner.run(sql, params, before)
-            except psycopg.Error:
-                with peewee.__exception_wrapper__:  # type: ignore[attr-defined]
-                    raise
+            session = self.connection()
+            session.timeout_s = self.timeout_s
+            with peewee.__exception_wrapper__:  # type: ignore[attr-defined]
+                return session.run(sql, params)
         except peewee.PeeweeException as error:
             self.failure = self.failure or error
             raise
 
-    def defer(self, *statements: str) -> None:
-        """Send these single statements in the round trip of the next one, which also raises their errors."""
-        self._deferred += statements
-
     def begin_reading(self) -> None:
-        self.execute_sql(BEGIN_READING)
-
-    def end_reading(self) -> None:
-        """End a read-only transaction without waiting for the answer, because its outcome cannot matter."""
-        if self._deferred:
-            self._deferred = []
-            return
-        with peewee.__exception_wrapper__:  # type: ignore[attr-defined]
-            self._runner.commit_without_waiting()
+        self.execute_sql("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
 
     def begin_alone(self) -> None:
         if not self._has("schema_version"):
@@ -175,8 +159,7 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
         self.execute_sql(f"BEGIN; {LIMIT_IDLE_TIME}")
 
     def abandon(self) -> None:
-        self._deferred = []
-        if not self.is_closed() and self._runner.is_in_transaction():
+        if not self.is_closed() and self.connection().info.transaction_status != TransactionStatus.IDLE:
             try:
                 self.execute_sql("ROLLBACK")
             except peewee.PeeweeException:
@@ -207,6 +190,9 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
         for table, column in self.rows(_NUMBERED):
             [(last,)] = self.rows(f'SELECT coalesce(max("{column}"), 0) FROM "{table}"')  # noqa: S608 - our own names
             self.execute_sql(f'ALTER TABLE "{table}" ALTER "{column}" RESTART {last + 1:d}')
+        self.update_statistics()
+
+    def update_statistics(self) -> None:
         self.execute_sql("ANALYZE " + ", ".join(f'"{name}"' for name in self.table_names()))
 
     def skip_used_ids(self, table: str) -> None:

@@ -49,5 +49,7 @@ def run(connection: Connection) -> None:
             for statement in dialects.statements(path.read_text(), connection.dialect):
                 connection.execute_sql(statement)
             connection.set_schema_version(number)
+        if steps and not is_new:  # Statistics of an empty table mislead the planner more than none.
+            connection.update_statistics()
     for _, path in () if is_new else steps:
         log.info("the database schema was upgraded: %s", path.stem)

@@ -36,8 +36,7 @@ class Result:
 class Connection(peewee.Database, ABC):
     """Blocking, for one thread; it connects at its first statement. Values are marked `?` on both databases.
 
-    `shown` names the store for people, without a password. `statements` counts what closures and the store sent: on
-    PostgreSQL it counts round trips."""
+    `shown` names the store for people, without a password. `statements` counts the calls of `execute_sql`."""
 
     dialect: ClassVar[str]  # "sqlite" or "postgresql"
     string_agg: ClassVar[str]  # its name of that aggregate function
@@ -59,6 +58,9 @@ class Connection(peewee.Database, ABC):
     @abstractmethod
     def abandon(self) -> None:
         """Roll back what is open, if anything is. Raises nothing."""
+
+    def update_statistics(self) -> None:
+        """Refresh the query planner's statistics after a bulk change, if this database uses any."""
 
     @abstractmethod
     def table_names(self) -> set[str]: ...
