@@ -7,6 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Concatenate, ParamSpec, TypeVar
 
+from nova0.controller import atomic
 from nova0.controller.context import RequestContext
 from nova0.controller.db.store import Store
 from nova0.controller.errors import ApiError, BadRequest
@@ -45,6 +46,18 @@ class Caller:
             raise BadRequest("project_id: use a token scoped to a project.")
         return self.context.project_id
 
+    def atomic(
+        self, function: Callable[[Caller], R], *, write: bool = True, on_write: Callable[[], None] = lambda: None
+    ) -> R:
+        """Call `function` in one transaction, which all service calls with the caller that it receives share.
+
+        The function may run more than once, and must not catch a service's error after that service has written. Hosts
+        are notified after the commit. `on_write` is called after each write of a service, to refresh a cache of rows.
+        """
+        return atomic.run(
+            self.services, lambda services: function(replace(self, services=services)), write=write, on_write=on_write
+        )
+
     def authorized(self, call: str, needs: str) -> Caller:
         """Return the caller with the roles that policy_file grants for `call`. Raise ApiError if it lacks `needs`.
 
@@ -63,7 +76,8 @@ def service_call(
     """Declare an entry point of a service, which only callers with the role `needs` may use.
 
     `call` is its name in policy_file, such as "network POST /routers". An error that names no resource kind gets
-    `resource`. The function opens its own transactions, so it must be called outside of one.
+    `resource`. The function opens its own transactions, so it must be called outside of one, or inside
+    `Caller.atomic`.
     """
     REQUIRED_ROLES.add((call, needs))
 
