@@ -8,7 +8,9 @@ from network_requests import make_network, make_subnet
 
 from nova0.controller.caller import Caller
 from nova0.controller.context import RequestContext
+from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.db.network_tables import PortRow
 from nova0.controller.ec2 import execution, kinds
 from nova0.controller.ec2.tables import RecordRow
 from nova0.controller.errors import ApiError
@@ -109,3 +111,20 @@ def test_a_full_subnet_is_refused_with_the_code_of_aws(compute, has_other_subnet
     instances = ec2.run(SubnetId=subnet_id, MinCount=2, MaxCount=2)
     assert [one["PrivateIpAddress"] for one in instances] == ["10.7.0.10", "10.7.0.11"]
     assert ec2.error_of_run(SubnetId=subnet_id) == "InsufficientFreeAddressesInSubnet"
+
+
+def test_a_changed_attribute_is_a_change_for_the_openstack_apis_too(ec2, compute):
+    [instance] = ec2.run()
+    compute.rest()
+    [interface] = ec2.instance(instance["InstanceId"])["NetworkInterfaces"]
+
+    def versions():
+        [server] = InstanceRow.where("project_id = ?", ec2.context.project_id)
+        return server.updated_at, PortRow.known("device_id", server.uuid).revision
+
+    updated_at, revision = ec2.store.read(versions)
+    attachment = {"AttachmentId": interface["Attachment"]["AttachmentId"], "DeleteOnTermination": False}
+    ec2("ModifyNetworkInterfaceAttribute", NetworkInterfaceId=interface["NetworkInterfaceId"], Attachment=attachment)
+    assert ec2.store.read(versions)[1] == revision + 1
+    ec2("ModifyInstanceAttribute", InstanceId=instance["InstanceId"], DisableApiTermination={"Value": True})
+    assert ec2.store.read(versions)[0] > updated_at

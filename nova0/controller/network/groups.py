@@ -41,10 +41,12 @@ def default_group(project_id: str) -> SecurityGroupRow:
     return rows[0] if rows else make(name=DEFAULT, project_id=project_id, description="Default security group")
 
 
-def make(**values: Any) -> SecurityGroupRow:
-    """A group with the rules that new ones of its kind start with."""
+def make(*, ipv6_rules: bool = True, **values: Any) -> SecurityGroupRow:
+    """Create a group with the default rules for its kind."""
     row = SecurityGroupRow.create(**values)
     for rule in DefaultRuleRow.where("used_in_default_sg" if row.name == DEFAULT else "used_in_non_default_sg"):
+        if rule.ethertype == "IPv6" and not ipv6_rules:
+            continue
         SecurityGroupRuleRow.create(
             security_group_id=row.id,
             project_id=row.project_id,

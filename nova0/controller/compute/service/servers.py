@@ -52,6 +52,12 @@ def record(caller: Caller, wanted: Wanted, liveness: Liveness | None) -> list[In
     return creation.boot(caller.context, wanted, route)
 
 
+def rename_new(row: InstanceRow, *, name: str, hostname: str) -> None:
+    """Rename a server in the transaction that has created it, for a name that depends on the server's number."""
+    row.name, row.hostname = name, hostname
+    InstanceRow.change({"id": row.id}, name=name, hostname=hostname)
+
+
 @service_call("compute PUT /servers/{id}", needs="member", resource="server")
 def update(
     caller: Caller,
@@ -90,6 +96,22 @@ def update(
     if names:
         caller.services.guests.update_metadata(row.uuid)
     return row
+
+
+@service_call("compute PUT /servers/{id}", needs="member", resource="server")
+@transactional
+def set_deletion_rules(
+    caller: Caller,
+    server_id: str,
+    *,
+    deletion_protected: bool | UnsetType = UNSET,
+    delete_on_shutdown: bool | UnsetType = UNSET,
+) -> None:
+    """Change when a server is deleted. A server in a cell can be protected, but this cloud cannot see it shut down."""
+    row = instances.get(server_id, caller.context, in_cell=delete_on_shutdown is not True)
+    preconditions.check("update", preconditions.UPDATE, row, caller.context)
+    changes = _given(deletion_protected=deletion_protected, delete_on_shutdown=delete_on_shutdown)
+    InstanceRow.change({"uuid": row.uuid}, spec=msgspec.structs.replace(row.spec, **changes), updated_at=now())
 
 
 @service_call("compute DELETE /servers/{id}", needs="member", resource="server")

@@ -5,10 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from msgspec import structs
-
 from nova0.controller.compute import create, preconditions
-from nova0.controller.compute.service import server_actions, server_volumes
+from nova0.controller.compute.service import server_actions, server_volumes, servers
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import PortRow
 from nova0.controller.ec2 import image_mappings, instance_types, kinds, transaction
@@ -88,9 +86,9 @@ def modify_instance_attribute(
     [(name, new)], row = given, account.get(INSTANCE, instance_id)
     preconditions.check("update", preconditions.UPDATE, row, account.caller.context)
     if name == "disableApiTermination":
-        _update_spec(row, deletion_protected=new)
+        servers.set_deletion_rules(account.caller, row.uuid, deletion_protected=new)
     elif name == "instanceInitiatedShutdownBehavior":
-        _update_spec(row, delete_on_shutdown=terminates(new))
+        servers.set_deletion_rules(account.caller, row.uuid, delete_on_shutdown=terminates(new))
     elif name == "disableApiStop":
         account.save(instance_id, stop_protected=new)
     elif name == "sourceDestCheck":
@@ -145,10 +143,6 @@ def _parsed(attribute: str, value: str | None) -> Any:
     if attribute in _BOOLEANS and value.lower() not in ("true", "false"):
         raise invalid(f"{attribute} must be true or false.")
     return value.lower() == "true" if attribute in _BOOLEANS else value
-
-
-def _update_spec(row: InstanceRow, **changes: bool) -> None:
-    InstanceRow.change({"uuid": row.uuid}, spec=structs.replace(row.spec, **changes))
 
 
 def _resize(account: Account, row: InstanceRow, name: str) -> None:

@@ -92,7 +92,7 @@ def detach_network_interface(account: Account, attachment_id: str) -> None:
     port = _attached(account, attachment_id)
     if _index(account, port) == 0:
         raise AwsError("OperationNotPermitted", "The network interface at device index 0 cannot be detached.")
-    PortRow.change({"id": port.id}, made_by_us=False)  # The interface must outlive its attachment.
+    ports.set_deleted_with_server(account.caller, port.id, False)  # The interface must outlive its attachment.
     server_interfaces.detach(account.caller, port.device_id, port.id)
     account.after_commit.append(lambda caller: transaction.wait_for_server(caller, port.device_id))
 
@@ -128,9 +128,8 @@ def modify_network_interface_attribute(
     if attachment:
         if len(attachment) < 2:
             raise missing("Attachment.DeleteOnTermination")
-        PortRow.change(
-            {"id": _attached(account, attachment["AttachmentId"]).id}, made_by_us=attachment["DeleteOnTermination"]
-        )
+        attached = _attached(account, attachment["AttachmentId"])
+        ports.set_deleted_with_server(account.caller, attached.id, attachment["DeleteOnTermination"])
     elif description:
         ports.update(account.caller, port.id, PortChanges(description=description["Value"]))
     elif source_dest_check:

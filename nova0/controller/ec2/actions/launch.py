@@ -8,7 +8,6 @@ from typing import NamedTuple
 from nova0.controller.compute import block_devices, create
 from nova0.controller.compute.block_devices import Device
 from nova0.controller.compute.service import servers
-from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.network_tables import PortRow, SubnetRow
 from nova0.controller.ec2 import instance_types, kinds, public_ips, zones
@@ -128,8 +127,7 @@ def run_instances(
     all_ports = []
     for row in rows:
         id = kinds.instance_id(row)
-        row.name, row.hostname = id, row.hostname if name else id
-        InstanceRow.change({"id": row.id}, name=row.name, hostname=row.hostname)
+        servers.rename_new(row, name=id, hostname=row.hostname if name else id)
         names = (
             launch_disks.name_volumes(account, row, disks, wanted_tags[VOLUME])
             if len(row.spec.block_devices) > 1 or row.spec.root_volume
@@ -219,8 +217,7 @@ def _configure(account: Account, nic: _Interface, port: PortRow, *, is_only: boo
         ports.update(account.caller, port.id, changes)
         port = PortRow.known("id", port.id)
     if not wanted.get("DeleteOnTermination", True):
-        port.made_by_us = False
-        PortRow.change({"id": port.id}, made_by_us=False)
+        port = ports.set_deleted_with_server(account.caller, port.id, False)
     is_public = wanted.get("AssociatePublicIpAddress")
     if is_public or (is_public is None and is_only and subnets.maps_public_ips(account, SUBNET.id_of(nic.subnet.id))):
         routers = public_ips.routers_of(nic.subnet)

@@ -141,8 +141,5 @@ def for_interface(account: Account, vpc_id: str, ids: Sequence[str], names: Sequ
 
 def _create(account: Account, name: str, description: str, vpc_id: str) -> str:
     spec = security_groups.SecurityGroupSpec(name=name, description=description)
-    [(row, rules)] = security_groups.create(account.caller, spec)
-    for rule in rules:
-        if rule.ethertype == "IPv6":  # A VPC has no IPv6 range, so AWS adds no such rule.
-            rule.delete_instance()
+    [(row, _)] = security_groups.create(account.caller, spec, ipv6_rules=False)  # A VPC has no IPv6 range.
     return str(account.save(GROUP.id_of(row.id), vpc=vpc_id).id)

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 from msgspec import structs
 
 from nova0.controller import errors
-from nova0.controller.caller import Caller, service_call
+from nova0.controller.caller import Caller, service_call, transactional
 from nova0.controller.db.base_table import now
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow, RbacPolicyRow
 from nova0.controller.db.store import commits_first
@@ -158,6 +158,17 @@ def update(caller: Caller, id: str, spec: PortChanges, *, precondition: Precondi
     if spec.given(*_IN_METADATA) and changed.row.device_owner.startswith("compute:"):
         caller.services.guests.update_metadata(changed.row.device_id)
     return changed
+
+
+@service_call("network PUT /ports/{id}", needs="member", resource="port")
+@transactional
+def set_deleted_with_server(caller: Caller, id: str, is_deleted: bool) -> PortRow:
+    """Choose whether a port is deleted or only unbound when it leaves its server, and return the port."""
+    row = access.owned(caller, _find(caller, id), "Port")
+    if row.made_by_us != is_deleted:
+        row.made_by_us, row.revision, row.updated_at = is_deleted, row.revision + 1, now()
+        row.save(only=["made_by_us", "revision", "updated_at"])
+    return row
 
 
 def _must_keep_addresses(caller: Caller, id: str) -> bool:
