@@ -18,7 +18,7 @@ from nova0.controller.db.backends import factory
 from nova0.controller.db.migrations import runner
 from nova0.controller.db.store import Store
 from nova0.system import atomic_file
-from tests import postgresql, unpublished_writes
+from tests import foreign_writes, postgresql, unpublished_writes
 
 KINDS = ("sqlite", "postgresql")
 SETTINGS: dict[str, str] = {}  # of the run's server, until it is started
@@ -82,6 +82,7 @@ def open_store(file: Path) -> Store:
     create(where := location(file))
     store = factory.open_store(where)
     unpublished_writes.forbid(store)
+    foreign_writes.forbid(store)
     return store
 
 

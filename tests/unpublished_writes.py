@@ -9,7 +9,7 @@ from functools import lru_cache
 from nova0.controller.db.base_table import Table
 
 _WRITE = re.compile(r'(?:INTO|UPDATE(?: OR [A-Z]+)?|DELETE FROM)\s+"?([a-z_]+)')
-_PLUMBING = ("peewee", "nova0.controller.db.sql.connection", __name__)
+_PLUMBING = ("peewee", "nova0.controller.db.sql.connection", "tests.foreign_writes", __name__)
 
 
 @lru_cache(4096)

@@ -9,9 +9,14 @@ import ast
 import re
 import subprocess
 import sys
+from contextlib import closing
 from pathlib import Path
 
 import pytest
+
+from nova0.controller.db import base_table
+from nova0.controller.db.operation_tables import FactRow
+from tests import foreign_writes, stores
 
 REPO = Path(__file__).parents[2]
 
@@ -74,6 +79,25 @@ def test_no_api_module_opens_a_write_transaction_or_forges_a_request():
         (str(path.relative_to(api)), use) for path in api.rglob("*.py") for use in forbidden.findall(path.read_text())
     ]
     assert found == [("service.py", "Request(")]  # The dispatcher builds the only request.
+
+
+@pytest.mark.parametrize("package", foreign_writes.OWN_TABLES)
+def test_a_front_end_names_no_table_of_a_service_in_a_write(package):
+    tables = {table.__name__: table._meta.table_name for table in base_table.declared()}
+    writes = re.compile(r"\b(\w+Row)\.(?:create|change|update|insert|delete|put|write)\w*\(|\b(set_instance)\(")
+    found = [
+        f"{path.name}: {name or function}"
+        for path in (REPO / "nova0/controller" / package).rglob("*.py")
+        for name, function in writes.findall(path.read_text())
+        if tables.get(name) not in foreign_writes.OWN_TABLES[package]
+    ]
+    assert found == []
+
+
+def test_a_write_that_the_search_would_miss_fails_when_it_runs(tmp_path):
+    scope = {"__name__": "nova0.controller.ec2.sample", "row": FactRow(name="sample")}
+    with closing(stores.open_store(tmp_path / "store.sqlite")) as store, pytest.raises(AssertionError, match="fact"):
+        store.write(eval("lambda: row.delete_instance()", scope))
 
 
 def test_a_circle_would_be_found():

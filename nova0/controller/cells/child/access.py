@@ -24,6 +24,7 @@ from nova0.controller.db.identity_tables import DomainRow, ProjectRow, UserRow
 from nova0.controller.db.operation_tables import FactRow
 from nova0.controller.db.store import Store, steady_now
 from nova0.controller.errors import Conflict, Forbidden, NotFound
+from nova0.controller.identity.parent_copies import ensure_domain
 from nova0.controller.identity.tokens import Claims, Identity, TokenInvalid
 from nova0.objects.cell import MAX_DEPTH, Invitation, LinkRequest
 
@@ -96,8 +97,7 @@ def link(caller: Caller, request: LinkRequest) -> None:
         FactRow.delete().where(FactRow.name == INVITATION_FACT).execute()
         if current is None:  # A parent that had removed this cell counts generations from the start again.
             ParentRequestRow.delete().execute()
-        if DomainRow.one("id", parent.id) is None:
-            DomainRow.create(id=parent.id, name=f"parent-{parent.id[:8]}", description="Projects of the parent cloud")
+        ensure_domain(parent.id)
 
     caller.store.write(save)
     LOG.info("a parent linked this cloud as the cell %s", request.name)

@@ -7,11 +7,9 @@ from collections.abc import Iterable, Iterator
 from nova0.controller.caller import Caller
 from nova0.controller.cells import image_files
 from nova0.controller.cells.child.access import require_parent
-from nova0.controller.db.base_table import now
-from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
-from nova0.controller.errors import ApiError, BadRequest, Conflict, NotFound
-from nova0.controller.image import catalogue, storage
-from nova0.controller.image.formats import CONTAINER_FORMATS, DISK_FORMATS
+from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.errors import ApiError, BadRequest, NotFound
+from nova0.controller.image import catalogue, remote_images, storage
 from nova0.objects.cell import ImageProgress
 from nova0.objects.image import ImageRef
 
@@ -19,34 +17,7 @@ from nova0.objects.image import ImageRef
 def offer(caller: Caller, image: ImageRef) -> ImageProgress:
     """Register an image for the caller's project, and return how much of its data this cloud has."""
     domain_id, project_id, state_dir = require_parent(caller), caller.project_id, caller.services.state_dir
-    if image.disk_format not in DISK_FORMATS or image.container_format not in CONTAINER_FORMATS:
-        raise BadRequest(f"Image {image.id} has a format that this cloud does not know.")
-    details = {
-        "name": image.name,
-        "min_disk": image.min_disk_gb,
-        "min_ram": image.min_ram_mb,
-        "properties": image.properties,
-    }
-    data = {"size": image.size, "sha512": image.sha512, "disk_format": image.disk_format}
-
-    def register() -> bool:
-        row = ImageRow.one("id", image.id)
-        # Hosts cache an image by its ID, so the ID can never get other data, even after a deletion.
-        if row and (row.owner != domain_id or any(getattr(row, name) != value for name, value in data.items())):
-            raise Conflict(f"This cloud has another image with the ID {image.id}.")
-        if row is None:
-            ImageRow.create(id=image.id, owner=domain_id, container_format=image.container_format, **data, **details)
-        elif row.deleted_at is not None:
-            ImageRow.change({"id": image.id}, status="queued", deleted_at=None, updated_at=now(), **details)
-        elif row.status not in ("queued", "active"):
-            raise Conflict(f"Image {image.id} is {row.status} in this cloud.")
-        elif any(getattr(row, name) != value for name, value in details.items()):
-            ImageRow.change({"id": image.id}, updated_at=now(), **details)
-        member = ImageMemberRow.insert(image_id=image.id, member_id=project_id, status="accepted")
-        member.on_conflict_ignore().execute()
-        return row is not None and row.status == "active"
-
-    if caller.store.write(register):
+    if caller.store.write(lambda: remote_images.save_copy(image, domain_id, project_id)):
         return ImageProgress(is_active=True)
     received = image_files.received_bytes(state_dir, image.id)
     if 2 * image.size - received > storage.room(state_dir):  # The data is copied once while it is verified.

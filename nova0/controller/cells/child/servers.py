@@ -8,13 +8,13 @@ from collections.abc import Callable
 import msgspec
 
 from nova0.controller.caller import Caller
-from nova0.controller.cells import former_servers, paths
+from nova0.controller.cells import paths
 from nova0.controller.cells.child import reports
 from nova0.controller.cells.child.access import require_parent
 from nova0.controller.cells.parent import images, lookup
 from nova0.controller.cells.parent.client import UPLINK, Actor, Link
 from nova0.controller.cells.tables import ParentRequestRow
-from nova0.controller.compute import block_devices, create, instances, server_actions
+from nova0.controller.compute import block_devices, create, instances, remote_servers, server_actions
 from nova0.controller.compute.create import Wanted
 from nova0.controller.compute.service import servers
 from nova0.controller.db.base_table import now
@@ -50,9 +50,9 @@ def submit(caller: Caller, server_id: str, request: NewServer) -> ServerReport:
             raise Conflict(f"This cloud already has a server with the ID {server_id}.")
         if row and (row.deleted_at is None or row.host or server_actions.unfinished(server_id)):
             raise Conflict(f"An earlier copy of server {server_id} is still being deleted.")
-        generations = former_servers.release_id(server_id)
+        generations = remote_servers.release_id(server_id)
         servers.record(caller, wanted, liveness)
-        InstanceRow.change({"uuid": server_id}, **generations)
+        remote_servers.continue_generations(server_id, generations)
         _remember(server_id, request.generation)
         return reports.describe([InstanceRow.known("uuid", server_id)])[0]
 

@@ -10,13 +10,11 @@ from nova0.controller.caller import Caller
 from nova0.controller.cells import paths
 from nova0.controller.cells.parent import copies, images, lookup
 from nova0.controller.cells.parent.client import Actor, CellUnreachable, Link
-from nova0.controller.compute import boot_image, create, preconditions
+from nova0.controller.compute import boot_image, create, remote_servers
 from nova0.controller.compute.operations.cell_snapshot import CellSnapshot, SnapshotState
 from nova0.controller.compute.operations.snapshot import Snapshot
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.db.store import steady_now
 from nova0.controller.errors import ApiError, Conflict, Forbidden, Unimplemented
-from nova0.controller.quota import check as quota
 
 IMAGE_TIMEOUT_S = 40.0  # Clients give up after a minute.
 
@@ -65,14 +63,11 @@ class RemoteAction:
 
     def succeeded(self, body: Any) -> None:
         """Record the parts of a successful request that the cell does not report."""
-        server, context = self._server, self._caller.context
-        columns: dict[str, Any] = {}
-        if self._name == "lock" and context.project_id != server.project_id:
-            columns["locked_by"] = "admin"
+        server, store = self._server, self._caller.store
+        if self._name == "lock" and self._caller.context.project_id != server.project_id:
+            store.write(lambda: remote_servers.mark_locked_by_admin(server.uuid))
         if self._name == "rebuild" and "user_data" in body:
-            columns["user_data"] = body["user_data"]
-        if columns:
-            self._caller.store.write(lambda: InstanceRow.change({"uuid": server.uuid}, **columns))
+            store.write(lambda: remote_servers.save_user_data(server.uuid, body["user_data"]))
 
     def refresh(self) -> None:
         """Fetch the server's new state, which the client may read next. The monitor fetches it if this fails."""
@@ -101,17 +96,7 @@ class RemoteAction:
         store, context = self._caller.store, self._caller.context
         flavor = store.read(lambda: create.flavor_for(context, flavor_id))
         copies.send(self.link, store, self._server.project_id, flavor=flavor)
-
-        def reserve() -> None:
-            row = InstanceRow.known("uuid", self._server.uuid)
-            preconditions.check("resize", preconditions.UPDATE, row, context)
-            more = {"cores": max(0, flavor.vcpus - row.vcpus), "ram": max(0, flavor.memory_mb - row.memory_mb)}
-            if any(more.values()):
-                quota.more(row.project_id, row.user_id, {name: amount for name, amount in more.items() if amount})
-                used = {"vcpus": row.vcpus + more["cores"], "memory_mb": row.memory_mb + more["ram"]}
-                InstanceRow.change({"uuid": row.uuid}, cell_digest="", cell_updated_at=steady_now(), **used)
-
-        store.write(reserve)
+        store.write(lambda: remote_servers.reserve_resize(self._server.uuid, flavor, context))
         return paths.FLAVOR_PREFIX + flavor.flavor_id
 
 

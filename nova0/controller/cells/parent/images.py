@@ -18,11 +18,9 @@ from nova0.controller.cells.parent import copies
 from nova0.controller.cells.parent.client import CHECK_INTERVAL_S, UPLINK, Actor, CellUnreachable, Link
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.store import Store
-from nova0.controller.errors import ApiError, BadRequest, Forbidden
-from nova0.controller.image import cache, catalogue, storage
-from nova0.controller.image.formats import DISK_FORMATS
+from nova0.controller.errors import ApiError, BadRequest
+from nova0.controller.image import cache, catalogue, remote_images, storage
 from nova0.controller.image.stores.base import ImageStoreFailed
-from nova0.controller.quota import images as quota
 from nova0.objects.cell import ImageProgress
 from nova0.objects.image import ImageRef
 
@@ -54,23 +52,7 @@ def fetch(
     link: Link, store: Store, state_dir: Path, image_id: str, *, source: ImageRef, path: str, actor: Actor
 ) -> None:
     """Download the data at `path` into a queued image, and activate the image."""
-
-    def prepare() -> bool:
-        row = ImageRow.known("id", image_id)
-        if row.status == "active":
-            return False
-        if row.status != "queued":
-            raise BadRequest(f"Image {image_id} is {row.status}: it was changed by another request.")
-        if source.disk_format not in DISK_FORMATS:
-            raise BadRequest(f"Cell {link.name} offers an image in the unknown format {source.disk_format}.")
-        try:
-            quota.bytes_more(row.owner or "", source.size)
-        except quota.OverLimit as error:
-            raise Forbidden(str(error)) from None
-        ImageRow.change({"id": image_id}, disk_format=source.disk_format)
-        return True
-
-    if not store.write(prepare):
+    if not store.write(lambda: remote_images.prepare_download(image_id, source, link.name)):
         return
     if source.size > storage.room(state_dir) + image_files.received_bytes(state_dir, image_id):
         raise ApiError(507, f"The controller does not have enough free space for image {image_id}.")

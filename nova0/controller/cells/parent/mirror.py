@@ -7,22 +7,18 @@ to the cell. It applies only if its request began after the row last changed, be
 from __future__ import annotations
 
 import logging
-from typing import Any
 
 import msgspec
 from msgspec.structs import replace
 
-from nova0.controller.cells import former_servers, paths
+from nova0.controller.cells import paths
 from nova0.controller.cells.tables import CellCopyRow, CellRow
-from nova0.controller.compute import boot_image, instances, server_actions
+from nova0.controller.compute import boot_image, remote_servers, server_actions
 from nova0.controller.conductor import instance_actions, signals
-from nova0.controller.conductor.operation import record_fault, set_instance
 from nova0.controller.context import RequestContext
-from nova0.controller.db.base_table import now
-from nova0.controller.db.compute_tables import InstanceRow, spec_columns
+from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.identity_tables import ProjectRow
 from nova0.controller.db.sql.connection import DATABASE
-from nova0.controller.db.store import steady_now
 from nova0.controller.errors import BadRequest
 from nova0.objects.cell import ServerReport
 from nova0.objects.flavor import Flavor
@@ -95,36 +91,26 @@ def apply_absence(cell: str, row: InstanceRow, asked_at: float) -> bool:
 
 def forget(row: InstanceRow) -> None:
     """Delete a server in this cloud without deleting it in its cell."""
-    clear(row.uuid)
+    remote_servers.clear_report(row.uuid)
     running = {operation.kind for operation in server_actions.unfinished(row.uuid)}
     if "delete" in running or ("cell_move" in running and row.shelved_image_id):  # A move fails and keeps the disk.
         signals.send(signal_of(row.uuid))
         return
-    set_instance(row.uuid, task_state=TaskState.DELETING)
+    remote_servers.mark_deleting(row.uuid)
     data = {"task_state": TaskState.DELETING, "has_left_cell": True}
     instance_actions.begin("delete", row.uuid, server_actions.system_context(row), data, supersedes=True)
 
 
-def clear(server_id: str) -> None:
-    """Drop the stored report, and ignore the answers to earlier requests."""
-    InstanceRow.change({"uuid": server_id}, cell_report=None, cell_digest=None, cell_updated_at=steady_now())
-
-
 def store(row: InstanceRow, report: ServerReport, *, is_shown: bool) -> None:
     """Record a report. Without `is_shown`, the server keeps the state that an operation of this cloud gave it."""
-    columns: dict[str, Any] = {"cell_report": report, "cell_digest": report.digest, "cell_updated_at": steady_now()}
-    if row.unreachable_cell != row.cell:
-        columns["unreachable_cell"] = report.unreachable_site and paths.join(row.cell_name, report.unreachable_site)
+    unreachable_site = report.unreachable_site and paths.join(row.cell_name, report.unreachable_site)
+    remote_servers.save_report(row, report, unreachable_site)
     if is_shown:
-        columns |= _shown_columns(row, report)
-        latest = instances.faults_of([row.uuid]).get(row.uuid) if report.fault else None
-        if report.fault and (latest is None or latest.message != report.fault):
-            record_fault(row.uuid, report.fault, None)
-    set_instance(row.uuid, **columns)
+        remote_servers.show_report(row, report, _reported_spec(row, report), paths.join(row.cell_name, report.site))
     signals.send(signal_of(row.uuid))
 
 
-def _shown_columns(row: InstanceRow, report: ServerReport) -> dict[str, Any]:
+def _reported_spec(row: InstanceRow, report: ServerReport) -> ServerSpec:
     spec = replace(
         row.spec,
         flavor=_original(report.flavor),
@@ -137,23 +123,7 @@ def _shown_columns(row: InstanceRow, report: ServerReport) -> dict[str, Any]:
     )
     if row.cell_report and row.cell_report.image_id != report.image_id:  # A moved server keeps its original image.
         spec = replace(spec, image=_image(row.project_id, report.image_id))
-    return spec_columns(spec) | {
-        "name": report.name,
-        "hostname": report.hostname,
-        "vm_state": report.vm_state,
-        "task_state": report.task_state,
-        "power_state": report.power_state,
-        "progress": report.progress,
-        # To the cell, an administrator of this cloud is a member of the project.
-        "locked_by": "admin" if report.locked_by and row.locked_by == "admin" else report.locked_by,
-        "locked_reason": report.locked_reason,
-        "metadata": report.metadata,
-        "tags": report.tags,
-        "vcpus": max(report.vcpus, report.flavor.vcpus),
-        "memory_mb": max(report.memory_mb, report.flavor.memory_mb),
-        "availability_zone": paths.join(row.cell_name, report.site),
-        "launched_at": report.launched_at,
-    }
+    return spec
 
 
 def _may_add(cell: str, report: ServerReport) -> bool:
@@ -164,20 +134,8 @@ def _may_add(cell: str, report: ServerReport) -> bool:
 
 
 def _add(cell: str, report: ServerReport) -> None:
-    row = InstanceRow.create(
-        uuid=report.id,
-        **former_servers.release_id(report.id),
-        name=report.name,
-        hostname=report.hostname,
-        project_id=report.project_id,
-        user_id=report.user_id,
-        spec=ServerSpec(flavor=report.flavor, image=_image(report.project_id, report.image_id)),
-        vm_state=report.vm_state,
-        reservation_id=f"r-{report.id[:8]}",
-        created_at=min(report.created_at, now()),
-        cell=cell,
-        unreachable_cell=None if CellRow.known("name", cell).is_up else cell,
-    )
+    image = _image(report.project_id, report.image_id)
+    row = remote_servers.add(report, cell, image, is_reachable=CellRow.known("name", cell).is_up)
     store(row, report, is_shown=True)
 
 

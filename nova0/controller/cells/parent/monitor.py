@@ -16,9 +16,9 @@ from nova0.controller.cells import digests, topology
 from nova0.controller.cells.parent import copies, mirror
 from nova0.controller.cells.parent.client import UPLINK, CellRefusal, CellUnreachable, Link
 from nova0.controller.cells.tables import CellRow
+from nova0.controller.compute import remote_servers
 from nova0.controller.conductor import signals
 from nova0.controller.db.base_table import now
-from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.store import Store, StoreUnavailable, Topic
 from nova0.objects.cell import HOLD_S, CellState, Comparison, ComparisonRequest, ServerReport, StateRequest
 from nova0.system.threads import Mailbox, let_others
@@ -146,7 +146,7 @@ class _Watcher:
         CellRow.change({"name": self._name}, reported_sites=msgspec.to_builtins(state.sites))
         if CellRow.where("name = ? AND error IS NOT NULL", self._name):
             CellRow.change({"name": self._name}, error=None, changed_at=now())
-            InstanceRow.change({"cell": self._name, "unreachable_cell": self._name}, unreachable_cell=None)
+            remote_servers.set_reachable(self._name, True)
             signals.send(signal_of(self._name))
 
     def _record_down(self, reason: str) -> bool:
@@ -154,6 +154,5 @@ class _Watcher:
         if not CellRow.change({"name": self._name, "error": None}, error=reason, changed_at=now()):
             CellRow.update(error=reason).where(CellRow.name == self._name, CellRow.error != reason).execute()
             return False
-        servers = {"cell": self._name, "deleted_at": None, "unreachable_cell": None}
-        InstanceRow.change(servers, unreachable_cell=self._name)
+        remote_servers.set_reachable(self._name, False)
         return True

@@ -16,6 +16,7 @@ from nova0.controller.cells import paths, topology
 from nova0.controller.cells.parent import copies, images, mirror, operation, selection
 from nova0.controller.cells.parent.client import UPLINK, CellRefusal, CellUnreachable
 from nova0.controller.cells.tables import CellRow
+from nova0.controller.compute import remote_servers
 from nova0.controller.compute.operations.boot import BootState
 from nova0.controller.conductor.operation import (
     Done,
@@ -25,12 +26,9 @@ from nova0.controller.conductor.operation import (
     StepAgain,
     Wait,
     finish_action,
-    set_instance,
 )
 from nova0.controller.context import RequestContext
-from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.db.store import steady_now
 from nova0.controller.identity.assignments import implied
 from nova0.controller.network import facade as networks
 from nova0.controller.network.routing.candidates import Liveness
@@ -86,13 +84,9 @@ class CellPlacement(ServerOperation[StateT]):
             return self.place_locally()
 
         def commit() -> None:
-            cell, row = CellRow.one("name", name), InstanceRow.known("uuid", self.uuid)
-            if cell is None:
+            if (cell := CellRow.one("name", name)) is None:
                 raise StepAgain
-            # The clock keeps the generation growing after this cloud has been restored from a backup.
-            generation = max(row.cell_generation + 1, int(now() * 1000))
-            columns = {"unreachable_cell": None if cell.is_up else name, "cell_generation": generation}
-            set_instance(self.uuid, cell=name, cell_updated_at=None, **columns)
+            remote_servers.assign(self.uuid, name, is_reachable=cell.is_up)
 
         return Done(commit=commit)
 
@@ -115,7 +109,7 @@ class CellPlacement(ServerOperation[StateT]):
         except CellRefusal as error:
             self.note_failure(row.cell_name, error.message)
             return Done(commit=self.leave_cell, next="select_cell")
-        return Done(commit=lambda: InstanceRow.change({"uuid": self.uuid}, cell_updated_at=steady_now()))
+        return Done(commit=lambda: remote_servers.mark_submitted(self.uuid))
 
     def submit_to_cell(self) -> Done | RetryAfter | Wait:
         """Ask until the cell answers. Until then, it may have the server, so no other site may get it."""
@@ -149,14 +143,14 @@ class CellPlacement(ServerOperation[StateT]):
             self.note_failure(row.cell_name, f"Cell {row.cell}: {report.fault or 'the build failed'}")
             if self.keeps_failed_server() and not self._rank().order:
                 raise Failed("; ".join(self.state.cell_reasons))
-            return Done(commit=lambda: mirror.clear(self.uuid), next="withdraw_from_cell")
+            return Done(commit=lambda: remote_servers.clear_report(self.uuid), next="withdraw_from_cell")
 
         def commit() -> None:
             current = InstanceRow.known("uuid", self.uuid)
             if current.cell_report is None:
                 raise StepAgain
             mirror.store(current, current.cell_report, is_shown=True)
-            set_instance(self.uuid, admin_password=None)
+            remote_servers.erase_password(self.uuid)
             self.arrived(current)
             finish_action(self)
 
@@ -171,9 +165,7 @@ class CellPlacement(ServerOperation[StateT]):
 
     def leave_cell(self) -> None:
         """Record in a transaction that the server is in no cell."""
-        InstanceRow.change(
-            {"uuid": self.uuid}, cell=None, unreachable_cell=None, cell_report=None, cell_digest=None, progress=0
-        )
+        remote_servers.unassign(self.uuid)
 
     def note_failure(self, candidate: str, reason: str) -> None:
         self.state.cells_tried = [*self.state.cells_tried, candidate]

@@ -17,7 +17,7 @@ from nova0.controller.cells import paths, routing, topology
 from nova0.controller.cells.parent import images, mirror, operation, placement
 from nova0.controller.cells.parent.client import UPLINK, CellUnreachable
 from nova0.controller.cells.parent.placement import CellPlacement, PlacementState
-from nova0.controller.compute import block_devices, create, flavors, server_actions, server_groups
+from nova0.controller.compute import block_devices, create, flavors, remote_servers, server_actions, server_groups
 from nova0.controller.compute import devices as guest_devices
 from nova0.controller.compute.operations.snapshot import Snapshot
 from nova0.controller.compute.operations.unshelve import UnshelveOptions
@@ -115,7 +115,7 @@ class CellMove(CellPlacement[MoveState]):
         def commit() -> None:
             generation = max(row.cell_generation, row.cell_report.generation)
             set_instance(self.uuid, shelved_image_id=state.image_id, cell_generation=generation)
-            mirror.clear(self.uuid)
+            remote_servers.clear_report(self.uuid)
 
         return Done(commit=commit)
 
@@ -173,7 +173,7 @@ class CellMove(CellPlacement[MoveState]):
         def commit() -> None:
             row = InstanceRow.known("uuid", self.uuid)
             if self.step in ("fetch_disk", "leave_source"):  # The old cell still has the server.
-                mirror.clear(self.uuid)
+                remote_servers.clear_report(self.uuid)
                 set_instance(self.uuid, shelved_image_id=None)
                 if row.cell_report:
                     mirror.store(row, row.cell_report, is_shown=True)

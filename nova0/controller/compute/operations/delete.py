@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from nova0.controller.cells.parent import mirror
 from nova0.controller.cells.parent import operation as cells
+from nova0.controller.compute import remote_servers
 from nova0.controller.compute.consoles import tokens as console_tokens
 from nova0.controller.compute.operations.staged import close_exports
 from nova0.controller.compute.server_actions import system_context
@@ -158,7 +158,7 @@ class Delete(ServerOperation[DeleteState]):
         if row.shown_spec.devices.keeps_state:
             ShelvedFirmwareRow.drop(self.uuid)
         if row.cell:
-            mirror.clear(self.uuid)
+            remote_servers.clear_report(self.uuid)
             set_instance(self.uuid, unreachable_cell=None)
         if row.shown_spec.files:
             set_instance(self.uuid, spec=replace(row.spec, files={}))
