@@ -128,3 +128,17 @@ def test_a_changed_attribute_is_a_change_for_the_openstack_apis_too(ec2, compute
     assert ec2.store.read(versions)[1] == revision + 1
     ec2("ModifyInstanceAttribute", InstanceId=instance["InstanceId"], DisableApiTermination={"Value": True})
     assert ec2.store.read(versions)[0] > updated_at
+
+
+def test_a_server_in_a_cell_can_be_protected_but_not_terminated_by_its_shutdown(ec2, compute):
+    id, mine = ec2.run()[0]["InstanceId"], {"project_id": ec2.context.project_id}
+    compute.rest()
+    ec2.store.write(lambda: InstanceRow.change(mine, cell="east"))
+    try:
+        ec2("ModifyInstanceAttribute", InstanceId=id, DisableApiTermination={"Value": True})
+        with pytest.raises(ApiError, match="is in cell east"):
+            ec2("ModifyInstanceAttribute", InstanceId=id, InstanceInitiatedShutdownBehavior={"Value": "terminate"})
+        spec = ec2.store.read(lambda: InstanceRow.known("project_id", ec2.context.project_id).spec)
+        assert (spec.deletion_protected, spec.delete_on_shutdown) == (True, False)
+    finally:
+        ec2.store.write(lambda: InstanceRow.change(mine, cell=None))
