@@ -16,6 +16,8 @@ nav:
   - Tutorials:
       - tutorial/first-cloud.md
       - tutorial/second-host.md
+      - tutorial/first-test.md
+      - tutorial/first-class.md
       - tutorial/custom-agent.md
   - How-to guides:
       - how-to/install.md

@@ -19,6 +19,7 @@ from tests.unit.cli.test_up import box  # noqa: F401 - a fixture
 BLOCK = re.compile(r"^(?:<!-- ([^\n]*) -->\n)?```(\w*)\n(.*?)^```$", re.M | re.S)
 # tests/unit/cli/test_mesh_page.py runs the agent tutorial, and also checks its output.
 INTRODUCTION = ["README.md", "docs/tutorial/first-cloud.md", "docs/tutorial/second-host.md"]
+TUTORIALS = [*INTRODUCTION, "docs/tutorial/first-class.md"]
 GUIDES = sorted(str(path.relative_to(REPO)) for path in REPO.glob("docs/how-to/*.md"))
 
 
@@ -47,7 +48,7 @@ def machines(box, page, tmp_path):  # noqa: F811
     return made
 
 
-@pytest.mark.parametrize("page", sample([*INTRODUCTION, *filter(runnable_blocks, GUIDES)], gate=INTRODUCTION))
+@pytest.mark.parametrize("page", sample([*TUTORIALS, *filter(runnable_blocks, GUIDES)], gate=INTRODUCTION))
 def test_the_commands_of_a_page_succeed(machines, page, tmp_path):
     if page in GUIDES:  # The guides assume a server named web and a second host.
         machines["lab1"].run("launch", "tiny", "web")
@@ -69,6 +70,6 @@ def test_the_commands_of_a_page_succeed(machines, page, tmp_path):
 
 
 def test_no_block_escapes_the_tests_by_omitting_its_language():
-    for page in [*INTRODUCTION, *GUIDES]:
+    for page in [*TUTORIALS, *GUIDES]:
         for comment, language, text in BLOCK.findall((REPO / page).read_text()):
             assert language or comment.startswith("drill: "), f"{page}: {text}"
