@@ -6,7 +6,7 @@ import json
 import statistics
 import time
 
-ON_THE_MEASURED_S = 0.35e-3  # `_work` on the machine of docs/reference/performance.md's figures, about
+ON_THE_MEASURED_S = 0.35e-3  # `_work` on the EPYC machine of docs/reference/performance.md, about
 HOLDS_S = 1.0
 _BODY = [{"id": f"x{number}", "name": "n" * 20, "meta": {"a": number, "b": [1, 2, 3]}} for number in range(200)]
 _known = (-HOLDS_S, 1.0)  # when it was measured, and what

@@ -19,7 +19,7 @@ import pytest
 from tests.slowness import slowness
 
 # The nominal costs convert counts to seconds, so that both variants of a test share one budget. They are typical
-# for the machine that docs/reference/performance.md describes.
+# for the EPYC machine that docs/reference/performance.md describes.
 CALL_S = 0.2e-6
 SQLITE_STEP_S = 0.02e-6
 STEPS_PER_REPORT = 1000

@@ -1,6 +1,6 @@
 """The API under load: reads beside a fixed answer, a second worker, log-ins, and a store of 10,000 servers.
 
-Writes its block of docs/reference/performance.md; with `--only PART` (reads, crowded) it only prints.
+It saves its report in build/bench; with `--only PART` (reads, crowded) it only prints.
 """
 
 # ruff: noqa: E402
@@ -26,7 +26,7 @@ from statistics import median
 
 import gevent
 from cloud import ROOT, Cloud, cloud
-from specification import measured, write_block
+from reports import measured, save_report
 from store import Figures, processor_s, timed_ms
 
 sys.path[:0] = [str(ROOT), str(ROOT / "tests/api")]
@@ -160,7 +160,7 @@ def main() -> None:
     lines += [f"| {what} | {goal} | {float(f'{median(values):.3g}'):,g} |" for (what, goal), values in figures.items()]
     print("\n".join(lines))
     if not only:
-        write_block("bench api", "\n".join(lines))
+        save_report("api", "\n".join(lines))
 
 
 if __name__ == "__main__":

@@ -1,7 +1,9 @@
 """Compare the EC2 API with moto's server, and S3 downloads with nginx, in alternating rounds on loopback.
 
 Both EC2 servers receive the same signed requests from a plain HTTP client, because boto3 itself would take most of the
-time. The results are written to docs/reference/performance.md. The benchmark needs curl, and apt's package lists.
+time. The results are written to build/bench. The benchmark needs curl, and apt's package lists.
+
+The goal for both EC2 actions is three times moto's rate.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ from typing import Any
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
-from specification import measured, write_block
+from reports import measured, save_report
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
@@ -174,7 +176,7 @@ def main() -> None:
         f"The first EC2 request, the upload and the downloads added {growth:.1f} MiB to the controller's memory.",
     ]
     print(text := "\n".join(lines))
-    write_block("aws", text)
+    save_report("aws", text)
 
 
 if __name__ == "__main__":

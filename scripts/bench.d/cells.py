@@ -1,6 +1,8 @@
 """Compares a parent of 50 simulated cells, one of them dead, with a single cloud. Each has 10,000 servers.
 
-The two controllers and the cells run in three processes on loopback. The results go to docs/reference/performance.md.
+The two controllers and the cells run in three processes on loopback. The results go to build/bench.
+
+The goal is that a page at the parent takes at most 1.3 times as long as in a single cloud.
 """
 
 # ruff: noqa: E402
@@ -26,7 +28,7 @@ from typing import Any
 import gevent
 import msgspec
 from cloud import ROOT
-from specification import measured, write_block
+from reports import measured, save_report
 from store import processor_s, timed_ms
 
 sys.path[:0] = [str(ROOT), str(ROOT / "tests/api")]
@@ -189,7 +191,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as name, ExitStack() as stack:
         text = measure(stack, Path(name))
     print(text)
-    return write_block("bench cells", text)
+    return save_report("cells", text)
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 """What a whole cloud costs: memory, idleness, time to the first call, boots on the fake driver, overhead over libvirt.
 
-Writes the right-hand column of performance.md. As root the libvirt row is measured too (emulated where KVM
+It saves its report in build/bench. As root the libvirt row is measured too (emulated where KVM
 does not answer), in turns with plain `virsh create` of the same guest.
 """
 
@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import Any
 
 import requests
-from specification import measured, read_block, write_block
+from reports import measured, save_report
 
 from nova0.cli.machine import state
 
@@ -33,6 +33,17 @@ NOVA0 = Path(sys.executable).parent / "nova0"
 UPS, BOOTS, AT_ONCE, CROWD, ROUNDS = 5, 100, 8, 400, 10
 SETTLED_S, IDLE_S, LISTS = 130, 60, 15  # a host reports each minute, and once more when it has become calm
 POLL_S = 0.005  # a client that asks more often is what it measures
+GOALS = {
+    "memory of a controller (PSS)": "100 MiB",
+    "memory of a host's agents (PSS)": "55 MiB",
+    "`nova0 up` to the first API response": "2 s",
+    "POST to ACTIVE, median": "50 ms",
+    "boots": "20 per second",
+    "`nova0 ps`": "0.26 s",
+    "an idle controller": "0.3 % of a core, 0 bytes written",
+    "an idle host": "0.3 % of a core, 0 bytes written",
+    "overhead over `virsh create` (libvirt)": "0.2 s",
+}
 
 
 class Cloud:
@@ -276,18 +287,14 @@ def real() -> dict[str, str]:
     }
 
 
-def write(figures: dict[str, str]) -> None:
-    lines = [line for line in read_block("bench").splitlines() if line.startswith("|")]
-    for at, line in enumerate(lines):
-        cells = [cell.strip() for cell in line.strip("|").split("|")]
-        if len(cells) == 3 and cells[0] in figures:
-            lines[at] = f"| {cells[0]} | {cells[1]} | {figures[cells[0]]} |"
-            print(lines[at])
-    write_block("bench", "\n".join([*lines, "", f"{measured()}, guests emulated."]))
+def main() -> None:
+    argparse.ArgumentParser(prog="scripts/bench cloud", description=__doc__).parse_args()
+    figures = fake() | (real() if os.geteuid() == 0 and shutil.which("virsh") else {})
+    lines = [f"{measured()}.", "", "| Measurement | Goal | Result |", "|---|---|---|"]
+    lines += [f"| {name} | {GOALS[name]} | {value} |" for name, value in figures.items()]
+    print(text := "\n".join(lines))
+    save_report("cloud", text)
 
 
 if __name__ == "__main__":
-    argparse.ArgumentParser(description=__doc__).parse_args()
-    write(fake())
-    if os.geteuid() == 0 and shutil.which("virsh"):
-        write(real())
+    main()

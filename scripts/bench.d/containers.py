@@ -2,6 +2,8 @@
 
 The plain container is unprivileged too, and uses the same port, DHCP server and metadata service. Its root file system
 is unpacked before the clock starts.
+
+The goals are 2 s, and at most 0.5 s more than lxc-start.
 """
 
 from __future__ import annotations
@@ -16,7 +18,7 @@ import time
 from pathlib import Path
 from statistics import median
 
-from specification import measured, write_block
+from reports import measured, save_report
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
@@ -106,7 +108,7 @@ def main() -> None:
         f"after the request, and {theirs:.2f} s after a plain `lxc-start`."
     )
     print(text)
-    write_block("bench containers", text)
+    save_report("containers", text)
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 """Compare the control plane of the working tree with that of another commit, in alternating rounds.
 
-Both clouds simulate their host and listen on loopback. The results are written to docs/reference/performance.md if the
+Both clouds simulate their host and listen on loopback. The results are written to build/bench if the
 commit is the default one and all parts ran.
 """
 
@@ -24,7 +24,7 @@ from pathlib import Path
 from statistics import median
 
 from cloud import ROOT, Cloud, cloud
-from specification import measured, write_block
+from reports import measured, save_report
 
 from tests.ports import free_port
 from tests.upgrade.releases import V0_1_0, Environment, Release
@@ -137,7 +137,7 @@ def main() -> None:
         lines.append(f"| {row} | {' | '.join(values)} | {ratio:.2f} | {goal} |")
     print(text := "\n".join(lines))
     if baseline == V0_1_0 and not args.only:
-        write_block("bench control", text)
+        save_report("control", text)
 
 
 if __name__ == "__main__":

@@ -11,7 +11,7 @@ lets its guests be compared as the real agents do, answers at once, and keeps it
 trait that one host in a hundred has, so that some have no room. Judged: no host holds more than it has, by the store
 and by the hosts' own records, which agree; what the scheduler reads is not older than 2 s. As root (for descriptors).
 
-Writes its block of performance.md when run without options. Exit status 1: something was not as it must be.
+It saves its report in build/bench when run without options. Exit status 1: something was not as it must be.
 """
 
 from __future__ import annotations
@@ -41,9 +41,9 @@ from gevent.fileobject import FileObject  # noqa: E402
 from gevent.pool import Pool  # noqa: E402
 
 HERE = Path(__file__).resolve().parent
+from reports import measured, save_report  # noqa: E402
 from scale_parts import phases  # noqa: E402
 from scale_parts.processes import TICK, Whole, cpu_s, own_kib, say, split, until  # noqa: E402
-from specification import measured, write_block  # noqa: E402
 
 HOSTS, RATE, SECONDS = 10_000, 50, 60
 PER_PROCESS = 1000
@@ -401,7 +401,7 @@ class Bench:
 
 
 def shown(figures: dict[str, Any]) -> str:
-    """The block of docs/reference/performance.md."""
+    """Return the text of the report."""
     judged = figures["judged"]
 
     def spread(values: dict[str, float]) -> str:
@@ -524,7 +524,7 @@ def main() -> int:
     if options.json:
         print(json.dumps(bench.figures, indent=1))
     if (options.hosts, options.rate, options.seconds) == (HOSTS, RATE, SECONDS) and not options.no_profile:
-        write_block("bench hosts", shown(bench.figures))
+        save_report("hosts", shown(bench.figures))
     say("missed: " + ", ".join(bench.missed) if bench.missed else "every goal is met")
     return 1 if bench.missed else 0
 

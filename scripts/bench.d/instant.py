@@ -2,6 +2,8 @@
 
 Each round starts a server from the warm pool, as a new clone, and with a cold boot. The guests are emulated.
 Each is deleted before the next one starts, and the template exists before the first round.
+
+The goals are a quarter of the time of a cold boot, and less than 1 s from the warm pool.
 """
 
 from __future__ import annotations
@@ -14,7 +16,7 @@ import time
 from pathlib import Path
 from statistics import median
 
-from specification import measured, write_block
+from reports import measured, save_report
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
@@ -86,7 +88,7 @@ def main() -> None:
         f"creates the template, took {first:.2f} s."
     )
     print(text)
-    write_block("bench instant", text)
+    save_report("instant", text)
 
 
 if __name__ == "__main__":

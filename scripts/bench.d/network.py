@@ -1,6 +1,6 @@
 """Networks between namespaces: throughput beside a bridge and a VXLAN made by hand, and the time from API to packet.
 
-As root, with iperf3. Writes its block of performance.md; with `--only PART` (throughput, changes) it only prints.
+As root, with iperf3. It saves its report in build/bench; with `--only PART` (throughput, changes) it only prints.
 """
 
 # ruff: noqa: E402
@@ -28,7 +28,7 @@ from statistics import median
 
 from cloud import ROOT
 from msgspec.structs import replace
-from specification import measured, write_block
+from reports import measured, save_report
 from store import Figures
 
 sys.path[:0] = [str(ROOT), str(ROOT / "tests/api")]
@@ -272,7 +272,7 @@ def main() -> None:
     lines += [f"| {what} | {goal} | {float(f'{median(values):.3g}'):,g} |" for (what, goal), values in figures.items()]
     print("\n".join(lines))
     if not only:
-        write_block("bench network", "\n".join(lines))
+        save_report("network", "\n".join(lines))
 
 
 if __name__ == "__main__":

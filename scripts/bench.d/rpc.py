@@ -7,7 +7,7 @@
 Client and server are processes of their own on loopback. Peers that are missing are installed into an environment
 of their own (.venv-bench, or NOVA0_BENCH_VENV), as root also RabbitMQ and nats-server from Debian; brokers run
 privately, on free ports under a temporary folder, and end with the benchmark. A run of everything, three rounds or
-more, is written to docs/reference/performance.md. The machine should have nothing else to do.
+more, is written to build/bench. The machine should have nothing else to do.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import zmq
-from specification import measured, write_block
+from reports import measured, save_report
 
 ROOT = Path(__file__).resolve().parents[2]
 ADAPTERS = Path(__file__).with_name("rpc_peers")
@@ -524,11 +524,11 @@ def prepare(peers: list[Peer]) -> list[Peer]:
 
 
 def write(bench: Bench) -> None:
-    """Into docs/reference/performance.md."""
+    """Save the report."""
     machine = f"{measured(f'libzmq {zmq.zmq_version()}')}: medians of {bench.options.runs} alternating rounds."
     troubles = [f"- {who}: {what}" for who, what in bench.troubles.items()]
     body = [machine, "", *bench.verdict_lines(), "", *bench.table(), *([""] if troubles else []), *troubles]
-    write_block("bench rpc", "\n".join(body))
+    save_report("rpc", "\n".join(body))
 
 
 def options_of(words: list[str]) -> argparse.Namespace:
@@ -543,7 +543,7 @@ def options_of(words: list[str]) -> argparse.Namespace:
     parser.add_argument("--in-flight", type=int, default=64, help="calls at once (64)")
     parser.add_argument("--clients", type=int, default=200, help="clients connected for the memory figure (200)")
     parser.add_argument("--json", action="store_true", help="print JSON instead of tables")
-    parser.add_argument("--no-write", action="store_true", help="leave docs/reference/performance.md alone")
+    parser.add_argument("--no-write", action="store_true", help="do not save the report")
     options = parser.parse_args(words)
     options.peers = [name.strip() for name in options.peers.split(",")]
     options.workloads = [name.strip() for name in options.workloads.split(",")]

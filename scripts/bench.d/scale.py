@@ -13,7 +13,7 @@ into a few processes.
 
 Phases: steady (cost, false verdicts), kill (how soon a death is known), new (how soon an agent is callable), restart
 (of the controller). Prints a line for each promise; the exit status is 1 when a goal was missed. A run of all phases
-of ten minutes or more is written to docs/reference/performance.md. The machine should have nothing else to do.
+of ten minutes or more is written to build/bench. The machine should have nothing else to do.
 """
 
 from __future__ import annotations
@@ -27,16 +27,16 @@ import signal  # noqa: E402
 import sys  # noqa: E402
 from pathlib import Path  # noqa: E402
 
+from reports import measured, save_report  # noqa: E402
 from scale_parts.phases import PHASES, Bench, Row  # noqa: E402
 from scale_parts.processes import busy, descriptors, node, say  # noqa: E402
 from scale_parts.simulated import World  # noqa: E402
-from specification import measured, write_block  # noqa: E402
 
 WRITTEN_S = 600  # a shorter look is not written
 
 
 def table(found: dict[int, list[Row]], options: argparse.Namespace) -> str:
-    """For docs/reference/performance.md."""
+    """Return the table of the report."""
     whole = "a whole controller process" if options.controller == "nova0" else "a controller's mesh node"
     lines = [f"{measured()}; simulated agents connect to {whole}.", ""]
     lines += ["| agents | measurement | goal | measured | |", "|---|---|---|---|---|"]
@@ -58,7 +58,7 @@ def options_of(words: list[str]) -> argparse.Namespace:
     parser.add_argument("--controller", choices=("node", "nova0"), default="node")
     parser.add_argument("--phases", default=",".join(PHASES), help=f"some of {', '.join(PHASES)}, in this order")
     parser.add_argument("--keep", action="store_true", help="leave folders and logs")
-    parser.add_argument("--no-write", action="store_true", help="leave docs/reference/performance.md alone")
+    parser.add_argument("--no-write", action="store_true", help="do not save the report")
     parser.add_argument("--node", help=argparse.SUPPRESS)
     parser.add_argument("--world", nargs=3, help=argparse.SUPPRESS)
     parser.add_argument("--busy", action="store_true", help=argparse.SUPPRESS)
@@ -103,7 +103,7 @@ def main(words: list[str]) -> int:
         found[agents] = bench.rows
     missed = [f"{row.promise} ({agents:,})" for agents, rows in found.items() for row in rows if not row.met]
     if not options.no_write and options.seconds >= WRITTEN_S and set(options.phases) == set(PHASES):
-        write_block("bench scale", table(found, options))
+        save_report("scale", table(found, options))
     say("missed: " + ", ".join(missed) if missed else "every goal is met")
     return 1 if missed else 0
 

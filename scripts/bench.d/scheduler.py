@@ -20,7 +20,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from specification import measured, write_block
+from reports import measured, save_report
 
 ROOT = Path(__file__).resolve().parents[2]
 WORKER = Path(__file__).with_name("scheduler_peers") / "nova_classes.py"
@@ -135,7 +135,7 @@ def main() -> None:
     text = shown(table, sizes)
     print(text)
     if theirs and sizes == list(SIZES):
-        write_block("bench scheduler", f"{measured()}.\n\n{text}")
+        save_report("scheduler", f"{measured()}.\n\n{text}")
 
 
 def row(hosts: int, mine: dict[str, list[float]], others: dict[str, list[float]]) -> dict[str, Any]:

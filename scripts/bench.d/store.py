@@ -1,6 +1,6 @@
 """The store on SQLite and on PostgreSQL: pages, a commit beside a list, a boot's statements, API workers.
 
-Writes its block of performance.md; with `--only PART` (pages, statements, clouds) it only prints. PostgreSQL runs on
+It saves its report in build/bench; with `--only PART` (pages, statements, clouds) it only prints. PostgreSQL runs on
 this machine and syncs every commit, as SQLite does.
 """
 
@@ -26,7 +26,7 @@ from statistics import median
 
 import gevent
 from cloud import ROOT, Cloud, cloud
-from specification import measured, write_block
+from reports import measured, save_report
 
 sys.path[:0] = [str(ROOT), str(ROOT / "tests/api")]
 
@@ -79,7 +79,7 @@ def statements(folder: Path) -> Figures:
             sent, mark = made.store.statements(), made.store.commit_mark()
             answer = made.demo.post("/v2.1/servers", {"server": {"name": "s", "imageRef": image, "flavorRef": "1"}})
             gevent.sleep(0.4)  # a look would be counted
-            yield "statements per boot (on PostgreSQL: round trips)", "", made.store.statements() - sent
+            yield "statements per boot", "", made.store.statements() - sent
             yield "commits per boot", "", made.store.commit_mark() - mark
             if '"ACTIVE"' not in made.demo.get(f"/v2.1/servers/{answer.json()['server']['id']}").text:
                 raise SystemExit("a boot timed out: is the machine idle?")
@@ -146,7 +146,7 @@ def main() -> None:
         lines.append(f"| {what} | {goal} | {' | '.join(cells)} |")
     print("\n".join(lines))
     if not only:
-        write_block("bench store", "\n".join(lines))
+        save_report("store", "\n".join(lines))
 
 
 if __name__ == "__main__":

@@ -7,7 +7,7 @@ Plain pyzmq is a blocking DEALER that sends messages of 256 KiB to a ROUTER and 
 before the clock runs, as it would be by its first fetch; fetching hashes, writes and flushes it. Ratios are to plain
 pyzmq in the same round; on a busy machine the processor time of both ends together says more. Calls are timed with
 nothing else under way, and beside a stream at full speed. A run of three rounds or more of 256 MiB or more is written
-to docs/reference/performance.md. The machine should have nothing else to do.
+to build/bench. The machine should have nothing else to do.
 """
 
 from gevent import monkey
@@ -27,7 +27,7 @@ from pathlib import Path  # noqa: E402
 import gevent  # noqa: E402
 import zmq  # noqa: E402
 from gevent.event import Event  # noqa: E402
-from specification import measured, write_block  # noqa: E402
+from reports import measured, save_report  # noqa: E402
 
 from nova0.mesh.membership.joining import join, mint_token  # noqa: E402
 from nova0.mesh.node import Node  # noqa: E402
@@ -233,7 +233,7 @@ def measure(options: argparse.Namespace, folder: str) -> None:
             machine = (
                 f"{measured(f'libzmq {zmq.zmq_version()}')}: medians of {options.runs} rounds of {options.mib} MiB."
             )
-            write_block("bench streams", "\n".join([machine, "", *lines]))
+            save_report("streams", "\n".join([machine, "", *lines]))
     finally:
         for process in processes:
             process.kill()
@@ -251,7 +251,7 @@ def main(words: list[str]) -> None:
     )
     parser.add_argument("--runs", type=int, default=3, help="alternating rounds; medians are shown (3)")
     parser.add_argument("--mib", type=int, default=256, help="MiB moved each time (256)")
-    parser.add_argument("--no-write", action="store_true", help="leave docs/reference/performance.md alone")
+    parser.add_argument("--no-write", action="store_true", help="do not save the report")
     parser.add_argument("--folder", help="where files lie; default: memory (/dev/shm), so that no disk is measured")
     options = parser.parse_args(words)
     memory = "/dev/shm" if os.path.isdir("/dev/shm") else None  # noqa: S108

@@ -6,7 +6,7 @@ import os
 from statistics import median
 
 from cloud import cloud
-from specification import measured, write_block
+from reports import measured, save_report
 
 ROUNDS, BOOTS = 3, 20
 
@@ -26,7 +26,7 @@ def main() -> None:
         f"with `use_local`, and {separate:.0f} MiB without it."
     )
     print(text)
-    write_block("bench use_local", text)
+    save_report("use_local", text)
 
 
 if __name__ == "__main__":

@@ -6,7 +6,10 @@
 The client is qemu-io, which has a guest's block layer without the virtual device. It uses the connector's socket, as a
 guest does. The baseline of a local volume is an equal qcow2 file that the client opens itself. The baseline of a remote
 volume is a storage daemon with TLS that the client connects to. All bypass the page cache, and each load of writes ends
-with one flush. The results go to docs/reference/performance.md. The machine should have nothing else to do.
+with one flush. The results go to build/bench. The machine should have nothing else to do.
+
+The goal is a ratio of 0.9 for local 4 KiB loads and for all remote loads. An attachment should take at most 1 s, and a
+live snapshot 0.5 s.
 """
 
 from gevent import monkey
@@ -28,7 +31,7 @@ from socket import IPPROTO_TCP, TCP_NODELAY, create_server  # noqa: E402
 
 sys.path.insert(0, str(Path(__file__).parents[2]))
 
-import specification  # noqa: E402
+import reports  # noqa: E402
 
 from tests import ceph  # noqa: E402
 from tests.unit.volumes.ceph_lab import CephLab, Guest  # noqa: E402
@@ -204,14 +207,14 @@ def main() -> None:
     only = parser.add_mutually_exclusive_group()
     only.add_argument("--rbd", action="store_true", help="only the rows of Ceph")
     only.add_argument("--throughput", action="store_true", help="only the throughput of file volumes")
-    parser.add_argument("--no-write", action="store_true", help="leave docs/reference/performance.md alone")
+    parser.add_argument("--no-write", action="store_true", help="do not save the report")
     args = parser.parse_args()
     if not args.rbd:
         table = file_rows(args.runs, with_times=not args.throughput)
         if not args.no_write:
             qemu = subprocess.run(["qemu-io", "--version"], capture_output=True, text=True, check=True).stdout.split()
-            heading = f"{specification.measured(f'QEMU {qemu[2]}')}, as medians of {args.runs} alternating rounds."
-            specification.write_block("bench volumes", f"{heading}\n\n{table}")
+            heading = f"{reports.measured(f'QEMU {qemu[2]}')}, as medians of {args.runs} alternating rounds."
+            reports.save_report("volumes", f"{heading}\n\n{table}")
     if args.throughput:
         return
     if ceph.is_installed():

@@ -1,4 +1,4 @@
-"""scripts/bench scale: a short run of it, what it says to bad input, what is left in docs/reference/performance.md."""
+"""Tests a short run of `scripts/bench scale`, its answers to bad input, and the saved reports."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def test_bad_input_gets_one_clear_line(words, said):
 
 @pytest.mark.full
 def test_a_short_run_says_something_of_each_promise_and_leaves_nothing(tmp_path):
-    before = (ROOT / "docs/reference/performance.md").read_bytes()
+    reports = {path: path.read_bytes() for path in ROOT.glob("build/bench/*")}
     words = ["--agents", "12", "--seconds", "1", "--kills", "2", "--load", "0"]
     ended = run(*words, env={"PATH": "/usr/bin:/bin", "TMPDIR": str(tmp_path), "HOME": str(tmp_path)})
     assert ended.returncode in (0, 1), ended.stderr  # whether goals are met says nothing on a busy machine
@@ -43,28 +43,16 @@ def test_a_short_run_says_something_of_each_promise_and_leaves_nothing(tmp_path)
         assert said in ended.stdout, ended.stdout
     assert "every phase ends" not in ended.stdout
     assert list(tmp_path.glob("nova0-scale-*")) == []
-    assert (ROOT / "docs/reference/performance.md").read_bytes() == before
+    assert {path: path.read_bytes() for path in ROOT.glob("build/bench/*")} == reports
 
 
-@pytest.fixture(scope="module")
-def specification():
-    spec = importlib.util.spec_from_file_location("specification", SCRIPTS / "specification" / "__init__.py")
-    module = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(module)
-    return module
-
-
-def test_a_block_is_written_between_its_own_markers_only(specification, tmp_path):
-    path = tmp_path / "S.md"
-    text = "# S\n<!-- bench: begin -->\nold\n<!-- bench: end -->\n<!-- bench rpc: begin -->\n<!-- bench rpc: end -->\n"
-    path.write_text(text)
-    specification.write_block("bench", r"one \1 two", path)
-    assert path.read_text() == text.replace("old", r"one \1 two")
-    assert specification.read_block("bench", path) == "one \\1 two\n"
-    with pytest.raises(SystemExit, match="no markers <!-- bench cost: begin"):
-        specification.write_block("bench cost", "x", path)
-
-
-@pytest.mark.parametrize("name", ["bench", "bench rpc", "bench streams", "bench scale", "bench scheduler"])
-def test_each_measurement_has_its_place(specification, name):
-    assert specification.read_block(name)
+def test_a_report_replaces_only_the_earlier_one_of_its_benchmark(tmp_path):
+    spec = importlib.util.spec_from_file_location("reports", SCRIPTS / "reports/__init__.py")
+    spec.loader.exec_module(reports := importlib.util.module_from_spec(spec))
+    reports.DIRECTORY = tmp_path / "bench"
+    for name, text in (("rpc", "old"), ("scale", "other"), ("rpc", "new")):
+        reports.save_report(name, text)
+    assert {path.name: path.read_text() for path in reports.DIRECTORY.iterdir()} == {
+        "rpc.md": "new\n",
+        "scale.md": "other\n",
+    }
