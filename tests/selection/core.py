@@ -7,7 +7,7 @@ from fnmatch import fnmatch
 from tests.selection import HERE, REPO
 from tests.selection.costs import STORES, Costs, split
 
-BUDGET_S = 630  # Starting the workers and waiting for the last file take the rest of 12 minutes.
+BUDGET_S = 600  # Starting the workers and waiting for the last file take the rest of 12 minutes.
 
 
 def security_tests() -> set[str]:
