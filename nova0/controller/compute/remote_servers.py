@@ -125,10 +125,12 @@ def clear_report(server_id: str) -> None:
 
 
 def mark_deleting(server_id: str) -> None:
+    """Show a server as being deleted after this cloud has stopped tracking it in its cell."""
     set_instance(server_id, task_state=TaskState.DELETING)
 
 
 def mark_locked_by_admin(server_id: str) -> None:
+    """Record that an administrator has locked a server, which its cell sees as a member's lock."""
     InstanceRow.change({"uuid": server_id}, locked_by="admin")
 
 
