@@ -13,17 +13,18 @@ import msgspec
 
 from nova0.config import CONF
 from nova0.controller.assembly import Controller
-from nova0.controller.compute import backup_plans, timeouts
+from nova0.controller.compute import backup_plans, start_permission, timeouts
+from nova0.controller.compute import usage_audit as usage
 from nova0.controller.compute.expiry import servers as expired_servers
+from nova0.controller.compute.hosts import auto_evacuation, departure, reports
+from nova0.controller.compute.hosts.reports import Reported
+from nova0.controller.compute.instance_view import instance_of, page_for
 from nova0.controller.compute.operations import shelve, soft_delete  # noqa: F401  (they declare what is read here)
-from nova0.controller.conductor import departure, reports, start_permission
-from nova0.controller.conductor.instance_view import instance_of, page_for
-from nova0.controller.conductor.reports import Reported
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.errors import ApiError
-from nova0.controller.hosts import auto_evacuation, fitting
+from nova0.controller.hosts import fitting
 from nova0.controller.hosts.fitting import fitting_piece
 from nova0.controller.network import exposure
 from nova0.controller.network import facade as networks
@@ -31,7 +32,6 @@ from nova0.controller.network.physical import leases
 from nova0.controller.network.routing import reconcile
 from nova0.controller.network.routing import views as routers
 from nova0.controller.network.wireguard import underlay, vpns
-from nova0.controller.notifications import usage
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.volume.scheduler import takeover
 from nova0.controller.volume.servers import exports

@@ -40,7 +40,7 @@ def real(least: float, most: float = FOREVER_S) -> Callable[[str], float]:
 
 def expiry(text: str) -> str:
     """Parse an expiry time for argparse, as `times.parse` does."""
-    from nova0.controller.compute.expiry import times
+    from nova0.controller.auth import expiry as times
 
     try:
         return times.parse(text)

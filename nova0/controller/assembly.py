@@ -14,19 +14,19 @@ from gevent.event import Event
 from gevent.pool import Pool
 
 from nova0.controller.cells.parent.monitor import Monitor
-from nova0.controller.changes.batch import ADMINS, change
 from nova0.controller.compute.consoles.streams import ConsoleStreams
+from nova0.controller.compute.hosts.auto_evacuation import AutoEvacuation
+from nova0.controller.compute.hosts.removals import Removals
+from nova0.controller.compute.instance_view import instance_of
 from nova0.controller.compute.metrics import ServerMetrics
 from nova0.controller.conductor.base import OperationContext
 from nova0.controller.conductor.engine import Engine
-from nova0.controller.conductor.instance_view import instance_of
-from nova0.controller.conductor.removals import Removals
+from nova0.controller.db.changes.batch import ADMINS, change
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.db.store import Store, Topic
 from nova0.controller.hosts import privacy
-from nova0.controller.hosts.auto_evacuation import AutoEvacuation
 from nova0.controller.hosts.fitting import REFUSED
 from nova0.controller.hosts.liveness import HostLiveness
 from nova0.controller.image import catalogue as images

@@ -8,10 +8,10 @@ from dataclasses import dataclass, replace
 from typing import Concatenate, ParamSpec, TypeVar
 
 from nova0.controller import atomic
+from nova0.controller.auth.tokens import Identity
 from nova0.controller.context import RequestContext
 from nova0.controller.db.store import Store
 from nova0.controller.errors import ApiError, BadRequest
-from nova0.controller.identity.tokens import Identity
 from nova0.controller.services import Services
 
 P = ParamSpec("P")

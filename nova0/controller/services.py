@@ -9,13 +9,15 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
 from nova0 import deprecation
-from nova0.controller.changes.feed import Changes, Feed, Source
-from nova0.controller.compute.long_poll import LongPoll
+from nova0.controller.auth.attempts import Attempts
+from nova0.controller.auth.policy import Policy
+from nova0.controller.auth.tokens import Tokens
+from nova0.controller.db.changes.feed import Changes, Feed, Source
+from nova0.controller.db.changes.long_poll import LongPoll
 from nova0.controller.db.store import Store
 from nova0.controller.hosts import privacy
-from nova0.controller.identity.attempts import Attempts
-from nova0.controller.identity.policy import Policy
-from nova0.controller.identity.tokens import Tokens
+from nova0.controller.hosts.status import Hosts as Hosts
+from nova0.controller.hosts.status import HostStatus as HostStatus
 from nova0.controller.quota.images import Uploads
 from nova0.objects.diagnostics import Check, Diagnostics, HostLoad
 from nova0.objects.redundancy import Redundancy
@@ -27,38 +29,6 @@ if TYPE_CHECKING:
     from nova0.controller.scheduler.request import Request
     from nova0.controller.scheduler.selection import Trace
     from nova0.controller.traces.path import RequestPath
-
-
-@dataclass(frozen=True, kw_only=True)
-class HostStatus:
-    """What the mesh says of one compute host now."""
-
-    host: str
-    alive: bool
-    status: str  # mesh.bus.Status value
-    age_s: float | None  # since its last sign of life
-    detail: str = ""
-    is_own: bool = False  # the controller runs on that machine
-
-    @property
-    def incompatibility(self) -> str:
-        """Return why the host's version cannot work with this controller and which side to upgrade, or ""."""
-        return self.detail if self.status == "incompatible" else ""
-
-
-class Hosts(Protocol):
-    """Liveness of compute hosts, in seconds, not by a database heartbeat."""
-
-    def status_of(self, host: str) -> HostStatus: ...
-
-    def is_alive(self, host: str) -> bool:
-        """`status_of(host).alive` as of a moment ago, at a cost that does not grow with the hosts: for lists."""
-
-    def all(self) -> list[HostStatus]: ...
-
-    def evicted(self) -> dict[str, tuple[str, float]]:
-        """host -> why, and when (seconds since 1970): no controller asks it anything any more, and what runs there
-        is not known, until a machine of that name joins again. From any thread."""
 
 
 class Guests(Protocol):

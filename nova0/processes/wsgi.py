@@ -24,8 +24,8 @@ from gevent.lock import RLock
 from nova0 import config, log
 from nova0.config import CONF
 from nova0.controller.api.application import WsgiApp
+from nova0.controller.auth.tokens import GENERATION_BYTES
 from nova0.controller.db.store import Store
-from nova0.controller.identity.tokens import GENERATION_BYTES
 from nova0.processes.api_workers import worker
 from nova0.processes.api_workers.channel import Channel, is_own_user
 from nova0.processes.api_workers.shared import SOCKET

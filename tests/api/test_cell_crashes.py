@@ -6,9 +6,9 @@ import gevent
 import pytest
 from cell_tree import ok, tree_of
 
+from nova0.controller.cells.operations.cell_move import CellMove
+from nova0.controller.cells.operations.cell_snapshot import CellSnapshot
 from nova0.controller.cells.parent import placement
-from nova0.controller.compute.operations.cell_move import CellMove
-from nova0.controller.compute.operations.cell_snapshot import CellSnapshot
 from nova0.controller.conductor import execution
 from nova0.controller.db.image_tables import ImageRow
 from nova0.host.virt.fake import FAIL_KEY

@@ -9,10 +9,10 @@ from cell_tree import ok, tree_of
 from served import PASSWORD
 
 from nova0.controller.api.cells import responses
+from nova0.controller.auth.tokens import read_key
 from nova0.controller.cells.parent import client, mirror
 from nova0.controller.cells.parent.client import CellUnreachable, Link, Response
 from nova0.controller.cells.tables import CellRow
-from nova0.controller.identity.tokens import read_key
 
 NEW = "11111111-2222-4333-8444-555555555555"
 ROOT = "https://parent.example/cells/east/network"

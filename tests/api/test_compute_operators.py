@@ -8,7 +8,7 @@ from compute_cloud import HOST
 from compute_oracle import check
 
 from nova0.controller.api.microversion import MAXIMUM
-from nova0.controller.conductor import reports
+from nova0.controller.compute.hosts import reports
 from nova0.controller.db.compute_tables import HostRow
 
 HIGHEST = str(MAXIMUM)

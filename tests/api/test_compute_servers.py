@@ -10,7 +10,7 @@ from compute_oracle import check
 from served import image_row
 
 from nova0.controller.api.microversion import MAXIMUM
-from nova0.controller.compute import long_poll
+from nova0.controller.db.changes import long_poll
 from nova0.controller.db.compute_tables import InstanceRow
 
 pytestmark = pytest.mark.postgresql

@@ -9,8 +9,8 @@ import pytest
 import yaml
 from served import login
 
+from nova0.controller.auth.expiry import EXPIRES_AT, written
 from nova0.controller.compute.expiry import servers as expired_servers
-from nova0.controller.compute.expiry.times import EXPIRES_AT, written
 from nova0.controller.db.operation_tables import FactRow
 
 DAY_S = 86_400

@@ -6,9 +6,9 @@ import gevent
 from served import PASSWORD, login
 from test_budget import LOOP_S, STORE_S, crowd_of
 
+from nova0.controller.auth.tokens import Tokens
 from nova0.controller.db.compute_tables import ActionRow
 from nova0.controller.db.identity_tables import RevokedTokenRow
-from nova0.controller.identity.tokens import Tokens
 from tests.timing import also_timed
 
 

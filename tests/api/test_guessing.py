@@ -9,7 +9,8 @@ import requests
 from requests.adapters import HTTPAdapter
 from served import PASSWORD, login
 
-from nova0.controller.identity import attempts, passwords
+from nova0.controller.auth import attempts
+from nova0.controller.identity import passwords
 from tests.timing import also_timed
 
 TOKENS = "/identity/v3/auth/tokens"

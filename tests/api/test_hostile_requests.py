@@ -15,8 +15,8 @@ from volume_requests import make
 
 from nova0.controller.api.application import make_app
 from nova0.controller.api.compute import server_actions
+from nova0.controller.auth import attempts
 from nova0.controller.conductor import engine
-from nova0.controller.identity import attempts
 from tests.timing import also_timed
 
 ROUTES = list(routes())

@@ -142,7 +142,7 @@ def test_an_expired_token_is_401(cloud, monkeypatch):
     demo = cloud.demo
     assert demo.get(V3 + "/auth/projects").status_code == 200
     real = time.time
-    monkeypatch.setattr("nova0.controller.identity.tokens.time.time", lambda: real() + 5 * 3600)
+    monkeypatch.setattr("nova0.controller.auth.tokens.time.time", lambda: real() + 5 * 3600)
     assert demo.get(V3 + "/auth/projects").status_code == 401
 
 

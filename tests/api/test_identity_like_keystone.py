@@ -5,8 +5,8 @@ import pytest
 from identity_requests import V3, ask_token, by_password, holder, logged_in, make, member, role_id
 from test_identity_delegation import by_credential, by_trust, trust_of
 
+from nova0.controller.auth import attempts
 from nova0.controller.db.identity_tables import UserRow
-from nova0.controller.identity import attempts
 
 
 def exchange(cloud, http, scope=None):

@@ -18,7 +18,7 @@ from nova0.config import CONF
 from nova0.controller import tls
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.image import download, storage
-from nova0.controller.workflows import import_image
+from nova0.controller.image.operations import import_image
 from tests.disk_images import qcow2
 from tests.waiting import wait_until
 

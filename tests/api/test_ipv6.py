@@ -9,7 +9,7 @@ import pytest
 from network_requests import V2, host_view, make_network, make_port, make_subnet, refused
 
 from nova0.config import CONF
-from nova0.controller.conductor import instance_view
+from nova0.controller.compute import instance_view
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.network.extensions import ipv6
 from nova0.objects import metadata

@@ -6,7 +6,7 @@ from served import Http
 
 from nova0.controller.api.application import make_app
 from nova0.controller.api.http.server import serve
-from nova0.controller.compute import long_poll
+from nova0.controller.db.changes import long_poll
 from tests.waiting import wait_until
 
 

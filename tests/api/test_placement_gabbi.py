@@ -18,7 +18,7 @@ from served import Clients, client_env
 
 from nova0.controller.api.application import make_app
 from nova0.controller.api.http.server import serve
-from nova0.controller.placement import tables
+from nova0.controller.db import placement_tables as tables
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 

@@ -8,7 +8,7 @@ from network_requests import make_external, make_floating
 
 from nova0.config import CONF
 from nova0.controller.api.application import add_shared
-from nova0.controller.identity.policy import WORKFLOW_CALLS
+from nova0.controller.auth.policy import WORKFLOW_CALLS
 
 SAMPLE = Path(__file__).parents[2] / "conf/policy.toml.sample"
 

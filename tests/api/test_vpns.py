@@ -11,7 +11,7 @@ from network_requests import V2, make_inside, make_network
 from scheduler_cloud import Template
 
 from nova0.cli.checks import tunnels
-from nova0.controller.conductor import departure
+from nova0.controller.compute.hosts import departure
 from nova0.host.guests.networks import fetch_views
 from nova0.mesh.errors import MeshError
 from nova0.objects.host import UnderlayEnd, VpnState

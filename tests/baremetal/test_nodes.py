@@ -11,14 +11,14 @@ import pytest
 import requests
 from nova0.agents.images import ImagesAgent
 
-from nova0.controller.compute import driver_support
 from nova0.controller.db.compute_tables import FaultRow
 from nova0.controller.errors import Unimplemented
 from nova0.controller.hosts import fence_command
 from nova0.controller.image import distributions
 from nova0.controller.image.catalogue import ref, register_file
-from nova0.controller.network.physical.needs import Needs
 from nova0.controller.scheduler.filters.driver_filter import DriverFilter
+from nova0.controller.scheduler.network_needs import Needs
+from nova0.controller.servers import driver_support
 from nova0.host.image import debian
 from nova0.host.virt import capabilities
 from nova0.host.virt.baremetal.http_server import HttpServer

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from nova0.controller.db.transfer import archive
 from nova0.controller.db.witness import StoreRefused
+from nova0.controller.recovery import archive
 from tests import stores
 from tests.upgrade.cloud import Cloud
 from tests.waiting import wait_until

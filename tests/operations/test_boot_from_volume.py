@@ -7,10 +7,10 @@ from functools import partial
 
 import pytest
 
-from nova0.controller.compute import server_actions
-from nova0.controller.conductor import departure
+from nova0.controller.compute.hosts import departure
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.servers import server_actions
 from nova0.host.guests import volumes as guest_volumes
 from nova0.objects.errors import VolumeError
 from tests.operations import checker

@@ -7,9 +7,10 @@ from functools import partial
 
 import pytest
 
-from nova0.controller.changes import batch, feed
-from nova0.controller.conductor import operation, reports
+from nova0.controller.compute.hosts import reports
+from nova0.controller.conductor import operation
 from nova0.controller.db.base_table import declared
+from nova0.controller.db.changes import batch, feed
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import PortRow
 from nova0.controller.db.sql.connection import DATABASE

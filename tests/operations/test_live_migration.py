@@ -7,8 +7,8 @@ from contextlib import contextmanager
 import pytest
 from msgspec.structs import replace
 
+from nova0.controller.compute.hosts import departure
 from nova0.controller.compute.operations import live_migrate
-from nova0.controller.conductor import departure
 from nova0.controller.hosts import deferred_calls
 from nova0.host.operations import adopt, by_person, delete, outgoing
 from nova0.host.virt.fake import FakeDriver, FakeMigration

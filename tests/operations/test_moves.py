@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from nova0.config import CONF
-from nova0.controller.conductor import departure, operation
+from nova0.controller.compute.hosts import departure
+from nova0.controller.conductor import operation
 from nova0.controller.conductor.operation import Operation
 from nova0.controller.hosts import deferred_calls
 from nova0.controller.scheduler.hosts import host_state_cache

@@ -8,9 +8,10 @@ import pytest
 from msgspec.structs import replace
 from nova0.agents.compute import ComputeAgent
 
+from nova0.controller.compute import usage_audit as usage
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.notifications import payloads, usage
+from nova0.controller.notifications import payloads
 from nova0.host.operations import running
 from nova0.objects.diagnostics import NicCounters
 from nova0.objects.states import PowerState

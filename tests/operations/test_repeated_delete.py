@@ -1,8 +1,8 @@
 """A server in ERROR accepts a second delete, which the conductor may start after the first one has ended."""
 
-from nova0.controller.compute.server_actions import system_context
 from nova0.controller.conductor import instance_actions
 from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.servers.server_actions import system_context
 from tests.operations import checker
 
 

@@ -2,12 +2,12 @@
 
 import pytest
 
+from nova0.controller.auth.assignments import implied
 from nova0.controller.caller import Caller
 from nova0.controller.compute.create import Wanted
 from nova0.controller.compute.service import server_actions, server_volumes, servers
 from nova0.controller.context import RequestContext
 from nova0.controller.errors import ApiError
-from nova0.controller.identity.assignments import implied
 from nova0.controller.identity.service import projects
 from nova0.controller.network.service import floating_ips, networks, ports, routers, security_groups, subnets
 from nova0.controller.volume.service import volumes

@@ -2,7 +2,7 @@
 
 import pytest
 
-from nova0.controller.conductor import departure
+from nova0.controller.compute.hosts import departure
 from nova0.controller.db.image_tables import ImageRemovalRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.hosts import retry

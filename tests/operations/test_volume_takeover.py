@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from nova0.controller.conductor import departure
+from nova0.controller.compute.hosts import departure
 from nova0.controller.hosts import retry
 from nova0.host.volumes import records
 from nova0.host.volumes.rbd import driver

@@ -2,7 +2,7 @@
 
 import pytest
 
-from nova0.controller.workflows import base
+from nova0.controller.conductor import workflow as base
 from nova0.controller.workflows.purge import RESOURCES
 from tests.operations.client import HOST
 from tests.operations.test_service_layer import populate

@@ -15,7 +15,7 @@ import pytest
 
 from nova0.cli.backups.repository import Repository
 from nova0.controller.db.backends import factory
-from nova0.controller.db.transfer import archive
+from nova0.controller.recovery import archive
 from nova0.mesh.calls.journal import Journal
 from nova0.mesh.errors import JoinRefused
 from nova0.mesh.trust.tokens import TokenStore

@@ -15,9 +15,10 @@ from nova0.cli.backups.client import Client, find, title
 from nova0.cli.backups.repository import Blob, Manifest, Repository
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
-from nova0.controller.db.transfer import archive, copying
+from nova0.controller.data_files import staging
+from nova0.controller.db.transfer import copying
 from nova0.controller.image import storage
-from nova0.controller.recovery import staging
+from nova0.controller.recovery import archive
 from nova0.controller.s3 import files as s3_files
 from nova0.mesh.errors import MeshError
 from nova0.objects.backup import ROOT_DEVICE, Item, OperationStatus

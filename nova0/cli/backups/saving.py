@@ -16,8 +16,8 @@ from nova0.cli.failure import Failure
 from nova0.cli.output import Progress, counted
 from nova0.cli.store import access
 from nova0.controller.data_files import audit, references
-from nova0.controller.db.transfer import archive
 from nova0.controller.image import storage
+from nova0.controller.recovery import archive
 from nova0.controller.s3 import files as s3_files
 from nova0.mesh.errors import MeshError
 from nova0.objects.backup import ROOT_DEVICE, Bitmaps, Item, SavedServer, SavedVolume

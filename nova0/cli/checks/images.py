@@ -10,11 +10,11 @@ from nova0.drivers.findings import OK, WARNING, Finding, Look
 def check(look: Look) -> list[Finding]:
     from nova0.cli.store import access
     from nova0.controller.db.store import StoreUnavailable
-    from nova0.controller.db.transfer import archive
     from nova0.controller.db.witness import StoreRefused
     from nova0.controller.image import storage
     from nova0.controller.image.stores import enabled
     from nova0.controller.image.stores.base import ImageStoreFailed
+    from nova0.controller.recovery import archive
 
     try:
         if state.is_hosts(look.state_path):  # hosts may have the same file of options

@@ -11,7 +11,7 @@ from nova0.cli import near
 from nova0.cli.classes.class_list import Student
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
-from nova0.controller.compute.expiry import times
+from nova0.controller.auth import expiry as times
 from nova0.controller.identity.class_list import CLASS
 
 Named = dict[str, dict[str, Any]]

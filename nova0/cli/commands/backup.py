@@ -38,7 +38,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.machine import settings
     from nova0.cli.output import Progress, counted, show_json
     from nova0.cli.store import access
-    from nova0.controller.db.transfer import archive
+    from nova0.controller.recovery import archive
 
     if args.prune is not None and args.prune < 1:
         raise Failure("--prune must keep at least 1 backup", code=2)

@@ -20,7 +20,7 @@ def run(args: argparse.Namespace) -> int:
 
     from nova0.cli.classes import members
     from nova0.cli.output import show_json, show_table
-    from nova0.controller.compute.expiry import times
+    from nova0.controller.auth import expiry as times
 
     admin = members.administrator(args)
     there = members.Members.everybody(admin)

@@ -26,7 +26,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud.cloud import Cloud, NotFound
     from nova0.cli.output import say, show_json
     from nova0.cli.servers import servers
-    from nova0.controller.compute.expiry.times import EXPIRES_AT
+    from nova0.controller.auth.expiry import EXPIRES_AT
 
     cloud = Cloud.of(args)
     server = servers.find(cloud, args.server)

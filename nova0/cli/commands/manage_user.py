@@ -28,7 +28,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud import clouds
     from nova0.cli.store import offline
     from nova0.config import CONF
-    from nova0.controller.compute.expiry.times import EXPIRES_AT
+    from nova0.controller.auth.expiry import EXPIRES_AT
 
     every, password = "/identity/v3/users", secrets.token_urlsafe(18)
     with offline.api(args) as api:

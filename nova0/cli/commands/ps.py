@@ -50,7 +50,7 @@ def _servers(args: argparse.Namespace) -> int:
     from nova0.cli.machine import settings
     from nova0.cli.output import age, say, show_json, show_table
     from nova0.cli.servers import host_view, platforms, servers
-    from nova0.controller.compute.expiry import times
+    from nova0.controller.auth import expiry as times
 
     state_path = settings.folder(args)
     cloud = Cloud.named(state_path=state_path)

@@ -44,7 +44,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.output import say, show_json
     from nova0.cli.store import data_files, restoring
     from nova0.controller.data_files.audit import Missing
-    from nova0.controller.db.transfer import archive
+    from nova0.controller.recovery import archive
 
     only_disks = args.disks or args.server is not None or args.volume is not None
     if args.revive_access and (only_disks or args.keep_store):

@@ -98,7 +98,7 @@ def _policy() -> Finding:
 
     from nova0.config import CONF
     from nova0.controller.api import application
-    from nova0.controller.identity.policy import Policy
+    from nova0.controller.auth.policy import Policy
     from nova0.drivers.findings import BLOCKS, OK, Finding
 
     if not CONF.policy_file:

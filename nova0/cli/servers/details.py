@@ -9,7 +9,7 @@ from nova0.cli.cloud import cells
 from nova0.cli.cloud.cloud import Cloud, NotFound
 from nova0.cli.failure import Failure
 from nova0.cli.servers import host_view, servers
-from nova0.controller.compute.expiry import times
+from nova0.controller.auth import expiry as times
 
 
 def with_flavor(cloud: Cloud, server_id: str) -> dict[str, Any]:

@@ -21,7 +21,7 @@ from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
 from nova0.cli.servers import built_images, host_view, login_key, servers, short_names, sizes, user_data
-from nova0.controller.compute.expiry.times import EXPIRES_AT
+from nova0.controller.auth.expiry import EXPIRES_AT
 from nova0.deprecation import wants_release_0_1
 from nova0.disk_image.layout import ROOT_TAR
 from nova0.objects.capabilities import CONTAINER, vm_mode

@@ -21,8 +21,8 @@ from nova0.controller.db import witness
 from nova0.controller.db.migrations import runner
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.store import StoreDamaged
-from nova0.controller.db.transfer import archive
-from nova0.controller.recovery import adoption, lineage, lost_objects, lost_snapshots, revocations
+from nova0.controller.recovery import adoption, archive, lineage, lost_snapshots, revocations
+from nova0.controller.s3 import lost_objects
 
 
 @dataclass

@@ -103,7 +103,7 @@ def _require_leader(args: argparse.Namespace, state_path: Path) -> None:
 def _delete_objects(args: argparse.Namespace, state_path: Path, confirmed: list[Missing]) -> list[Missing]:
     """Delete those whose files have not been put back in the meantime, and return them."""
     from nova0.cli.store import offline
-    from nova0.controller.recovery import lost_objects
+    from nova0.controller.s3 import lost_objects
 
     lost = [one for one in confirmed if not all((state_path / name).exists() for name in one.files)]
     if lost:

@@ -18,13 +18,13 @@ from nova0.cli.output import show_json, show_table
 from nova0.cli.store import access
 from nova0.config import CONF
 from nova0.controller.api.application import make_app
+from nova0.controller.auth.assignments import implied
+from nova0.controller.auth.tokens import Claims, Identity
 from nova0.controller.db.backends import factory
 from nova0.controller.db.migrations import runner
 from nova0.controller.db.store import Store
 from nova0.controller.failover.registry import Registry
 from nova0.controller.hosts.liveness import unknown_status
-from nova0.controller.identity.assignments import implied
-from nova0.controller.identity.tokens import Claims, Identity
 from nova0.controller.services import HostStatus, Services
 from nova0.processes.lifecycle import only_one
 

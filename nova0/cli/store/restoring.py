@@ -27,8 +27,9 @@ from nova0.controller.db import witness
 from nova0.controller.db.backends import factory
 from nova0.controller.db.migrations import runner
 from nova0.controller.db.sql.connection import Connection
-from nova0.controller.db.transfer import archive, copying
+from nova0.controller.db.transfer import copying
 from nova0.controller.image import storage
+from nova0.controller.recovery import archive
 from nova0.controller.s3 import files as s3_files
 from nova0.system import atomic_file
 

@@ -28,8 +28,8 @@ from nova0.controller.api.versions import image as image_versions
 from nova0.controller.api.versions import network as network_versions
 from nova0.controller.api.versions import volume as volume_versions
 from nova0.controller.api.volume.service import VolumeService
+from nova0.controller.auth.policy import Policy, call_name
 from nova0.controller.ec2 import policy as ec2_policy
-from nova0.controller.identity.policy import Policy, call_name
 from nova0.controller.s3 import access as s3_access
 from nova0.controller.services import Services
 

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Any
 
 from nova0.controller.api.http import connections
 from nova0.controller.api.http.connections import GaveWay
+from nova0.controller.auth.attempts import Attempt, TooMany
+from nova0.controller.auth.tokens import Identity, TokenInvalid, Tokens
 from nova0.controller.cells.child import access as parent_access
 from nova0.controller.cells.parent.client import TOKEN_PREFIX
 from nova0.controller.context import RequestContext
 from nova0.controller.db.store import Store
 from nova0.controller.errors import ApiError
 from nova0.controller.identity.access import unauthorized
-from nova0.controller.identity.attempts import Attempt, TooMany
-from nova0.controller.identity.tokens import Identity, TokenInvalid, Tokens
 
 if TYPE_CHECKING:
     from nova0.controller.api.request import Request

@@ -23,17 +23,16 @@ from nova0.controller.api.http import bodies, connections, request_ids
 from nova0.controller.api.microversion import MINIMUM, Version
 from nova0.controller.api.request import Answer, Query, Request
 from nova0.controller.api.resource import Route, at
+from nova0.controller.auth.attempts import TooMany
+from nova0.controller.auth.policy import call_name
+from nova0.controller.auth.tokens import Tokens, is_parent
 from nova0.controller.caller import authorize
-from nova0.controller.cells.child.access import is_parent
 from nova0.controller.cells.parent import lookup
-from nova0.controller.compute.instances import ServerInCell, UnknownServer
 from nova0.controller.context import RequestContext
 from nova0.controller.db.store import StoreDamaged, StoreUnavailable
 from nova0.controller.errors import ApiError
 from nova0.controller.formats import validation
-from nova0.controller.identity.attempts import TooMany
-from nova0.controller.identity.policy import call_name
-from nova0.controller.identity.tokens import Tokens
+from nova0.controller.servers.instances import ServerInCell, UnknownServer
 from nova0.controller.services import Services
 from nova0.system import atomic_file, cooperative
 from nova0.trace import propagation

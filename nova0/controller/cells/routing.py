@@ -7,12 +7,12 @@ from typing import Any
 
 from nova0.controller.cells import paths, topology
 from nova0.controller.cells.tables import CellRow
-from nova0.controller.compute import block_devices
 from nova0.controller.compute.create import CellRoute, Wanted
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.network_tables import NetworkRow, PortRow
 from nova0.controller.errors import ApiError, BadRequest
 from nova0.controller.scheduler.values.hints import as_list
+from nova0.controller.servers import block_devices
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 
 SITE_RESOURCES: dict[str, Any] = {

@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 from peewee import BooleanField, CharField, CompositeKey, FloatField, IntegerField, TextField
 
-from nova0.controller.changes.publication import TO_EVERYONE, Publication
 from nova0.controller.db.base_table import JsonField, Table, now
+from nova0.controller.db.changes.publication import TO_EVERYONE, Publication
 from nova0.objects.cell import Site
 
 

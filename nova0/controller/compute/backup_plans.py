@@ -13,13 +13,13 @@ from typing import Any
 
 import msgspec
 
-from nova0.controller.compute import server_actions
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import new_id, now
 from nova0.controller.db.compute_tables import BackupPlanRow, InstanceRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.db.store import Store
 from nova0.controller.errors import ApiError
+from nova0.controller.servers import server_actions
 from nova0.controller.volume import attachments
 from nova0.controller.volume.backups import plans as of_volumes
 from nova0.controller.volume.tables import VolumeRow

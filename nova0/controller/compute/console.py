@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from nova0.controller.compute import instances, preconditions
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import Conflict, NotFound, Refused, Unimplemented
+from nova0.controller.servers import instances, preconditions
 from nova0.controller.services import Services
 from nova0.mesh.errors import MeshError
 from nova0.objects.diagnostics import Diagnostics

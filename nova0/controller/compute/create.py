@@ -17,9 +17,9 @@ import msgspec
 from oslo_config import cfg
 
 from nova0.config import declare
-from nova0.controller.compute import block_devices, boot_image, cpu_layout, flavors, server_groups, warm_pool
+from nova0.controller.auth import expiry
+from nova0.controller.compute import cpu_layout, flavors, server_groups, warm_pool
 from nova0.controller.compute import devices as guest_devices
-from nova0.controller.compute.expiry import times as expiry
 from nova0.controller.conductor import instance_actions
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import new_id
@@ -27,8 +27,10 @@ from nova0.controller.db.compute_tables import HostRow, InstanceRow, KeypairRow
 from nova0.controller.db.network_tables import SecurityGroupRow
 from nova0.controller.errors import BadRequest, Forbidden
 from nova0.controller.hosts import zones
+from nova0.controller.image import boot_image
 from nova0.controller.network import groups, requested
 from nova0.controller.quota import check
+from nova0.controller.servers import block_devices
 from nova0.controller.volume.servers import blank_disks
 from nova0.controller.volume.servers import life as volumes
 from nova0.objects import fields, instant, numa

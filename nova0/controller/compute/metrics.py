@@ -16,7 +16,7 @@ from gevent.pool import Pool
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
-from nova0.controller.changes.batch import change
+from nova0.controller.db.changes.batch import change
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Store, Topic
 from nova0.mesh.bus import Bus

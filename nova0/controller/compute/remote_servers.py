@@ -7,19 +7,21 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.compute import instances, preconditions
+from msgspec.structs import replace
+
 from nova0.controller.conductor.operation import record_fault, set_instance
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import new_id, now
 from nova0.controller.db.compute_tables import InstanceRow, PastInstanceRow, spec_columns
 from nova0.controller.db.store import steady_now
 from nova0.controller.quota import check as quota
+from nova0.controller.servers import instances, preconditions
 from nova0.objects.cell import ServerReport
 from nova0.objects.fields import STRIDE
 from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef
 from nova0.objects.server_spec import ServerSpec
-from nova0.objects.states import TaskState
+from nova0.objects.states import PowerState, TaskState, VmState
 
 
 def release_id(server_id: str) -> dict[str, int]:
@@ -156,3 +158,56 @@ def set_reachable(cell: str, is_reachable: bool) -> None:
         InstanceRow.change({"cell": cell, "unreachable_cell": cell}, unreachable_cell=None)
     else:
         InstanceRow.change({"cell": cell, "deleted_at": None, "unreachable_cell": None}, unreachable_cell=cell)
+
+
+def reschedule(server_id: str) -> None:
+    """Return a new server to the selection of a site."""
+    zone = InstanceRow.known("uuid", server_id).spec.zone
+    set_instance(server_id, task_state=TaskState.SCHEDULING, availability_zone=zone)
+
+
+def request_networks(server_id: str, networks: Any) -> InstanceRow:
+    """Store the networks that a server gets on this cloud's own hosts, and return its row."""
+    row = InstanceRow.known("uuid", server_id)
+    row.spec = replace(row.spec, requested_networks=networks)
+    set_instance(server_id, spec=row.spec)
+    return row
+
+
+def fail_build(server_id: str, message: str) -> None:
+    """Put a new server into the error state, because no site has built it."""
+    set_instance(server_id, vm_state=VmState.ERROR, task_state=None, admin_password=None)
+    record_fault(server_id, message, None)
+
+
+def take_disk(server_id: str, image_id: str, cell_generation: int) -> None:
+    """Record that an image of this cloud holds the disk of a server that leaves its cell."""
+    set_instance(server_id, shelved_image_id=image_id, cell_generation=cell_generation)
+    clear_report(server_id)
+
+
+def return_disk(server_id: str) -> None:
+    """Undo `take_disk` while the cell still has the server."""
+    clear_report(server_id)
+    set_instance(server_id, shelved_image_id=None)
+
+
+def leave_site(server_id: str, spec: ServerSpec) -> None:
+    """Give a moving server a spec that depends on no site."""
+    set_instance(server_id, availability_zone=None, **spec_columns(spec))
+
+
+def complete_move(server_id: str, zone: str | None) -> None:
+    """Record that a moving server runs in its new cell."""
+    spec = replace(InstanceRow.known("uuid", server_id).spec, zone=zone, requested_networks=None)
+    set_instance(server_id, shelved_image_id=None, rests_since=None, spec=spec)
+
+
+def mark_shelved(server_id: str) -> None:
+    """Leave a server shelved in this cloud after a failed move."""
+    set_instance(server_id, vm_state=VmState.SHELVED_OFFLOADED, power_state=PowerState.SHUTDOWN)
+
+
+def end_task(server_id: str) -> None:
+    """Let a server accept other actions after a move has ended."""
+    set_instance(server_id, task_state=None)

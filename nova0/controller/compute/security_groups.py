@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from nova0.controller.compute import instances
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
@@ -10,6 +9,7 @@ from nova0.controller.db.network_tables import PortRow, SecurityGroupRow
 from nova0.controller.errors import Conflict, NotFound
 from nova0.controller.network import revision
 from nova0.controller.network.groups import check_alike
+from nova0.controller.servers import instances
 
 
 def find(name_or_id: str, project_id: str) -> SecurityGroupRow:

@@ -13,10 +13,10 @@ from typing import Any
 import re2
 from peewee import SQL, Expression
 
-from nova0.controller.compute import instances
 from nova0.controller.db.compute_tables import InstanceRow as I
 from nova0.controller.db.sql.pages import TRUE, Order, Position, all_of
 from nova0.controller.errors import BadRequest
+from nova0.controller.servers import instances
 
 SORT_COLUMNS: dict[str, Any] = {
     "access_ip_v4": I.access_ip_v4,

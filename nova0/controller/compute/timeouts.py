@@ -12,12 +12,12 @@ import msgspec
 from oslo_config import cfg
 
 from nova0.config import declare
-from nova0.controller.compute import server_actions
 from nova0.controller.conductor import cancellation
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import UNDER_WAY, OperationRow
 from nova0.controller.db.store import Store
 from nova0.controller.errors import ApiError
+from nova0.controller.servers import server_actions
 from nova0.objects.states import TaskState, VmState
 
 log = logging.getLogger(__name__)

@@ -46,11 +46,6 @@ _UNCOMPARED_COLUMNS = {
 }
 
 
-def is_spare(row: InstanceRow) -> bool:
-    """Return whether a server is, or is being built as, a member of the warm pool."""
-    return row.launched_at is None and instant.is_spare(row.metadata or {})
-
-
 def check_spare(spec: ServerSpec, *, has_user_data: bool, may_go_to_cell: bool) -> None:
     """Raise BadRequest if a new spare has a setting that no later request could use."""
     unsupported = _unsupported(spec) | {

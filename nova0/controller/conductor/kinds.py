@@ -12,12 +12,12 @@ from typing import Any, ClassVar
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.notifications.payloads import Payload
 from nova0.objects.states import PowerState, TaskState, VmState
 from nova0.system import plugins
 
 ANY = None  # in place of a set of states: all
 IDLE: frozenset[str | None] = frozenset({None})
-Payload = tuple[str, str, dict[str, Any]]  # of a notification: its name and version, and what it has beside the server
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -137,7 +137,13 @@ class Kind(BaseKind):
         return "InstanceActionPayload", "1.8", {}
 
 
-PACKAGES = ("nova0.controller.compute.operations", "nova0.controller.volume.operations", "nova0.controller.workflows")
+PACKAGES = (
+    "nova0.controller.compute.operations",
+    "nova0.controller.volume.operations",
+    "nova0.controller.workflows",
+    "nova0.controller.cells.operations",
+    "nova0.controller.image.operations",
+)
 FALLBACKS: dict[str, type[BaseKind]] = {}  # By subject kind: the hooks for operations that this version does not know.
 
 

@@ -68,7 +68,8 @@ class ServerOperation(Kind, base.Operation[StateT]):
 
     @classmethod
     def send_notification(cls, row: OperationRow, phase: str, error: str | None = None) -> None:
-        outbox.of_operation(row, phase, error)
+        kind = kinds.known().get(row.kind, Kind)
+        outbox.of_operation(row, f"{kind.notified_as or row.kind}.{phase}", kind.payload, error)
 
     @classmethod
     def record_failure(cls, row: OperationRow, message: str) -> None:

@@ -14,7 +14,7 @@ from typing import Any, ClassVar, Self, cast
 import msgspec
 import peewee
 
-from nova0.controller.changes.publication import Publication, publish_rows
+from nova0.controller.db.changes.publication import Publication, publish_rows
 from nova0.controller.db.sql.connection import DATABASE, CurrentConnection, Result
 from nova0.controller.db.store import changes_wanted
 from nova0.system import plugins

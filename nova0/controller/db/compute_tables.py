@@ -7,8 +7,8 @@ from typing import Any, Self
 import msgspec
 from peewee import AutoField, BooleanField, CharField, CompositeKey, FloatField, IntegerField, TextField
 
-from nova0.controller.changes.publication import TO_ADMINS, TO_EVERYONE, Publication, everyone_if, of_server
 from nova0.controller.db.base_table import JsonField, StructField, Table, new_id, now
+from nova0.controller.db.changes.publication import TO_ADMINS, TO_EVERYONE, Publication, everyone_if, of_server
 from nova0.controller.db.sql.joined import JoinedField
 from nova0.objects.cell import ServerReport
 from nova0.objects.devices import FirmwareState
@@ -117,7 +117,7 @@ class InstanceRow(Table):
     rests_since = FloatField(null=True)  # rescued, resized, shelved or soft-deleted, by the store's steady clock
     shelved_image_id = CharField(null=True)
     encrypted_password = TextField(null=True)  # base64
-    bandwidth = JsonField(null=True, of=dict)  # see `notifications/usage.py`
+    bandwidth = JsonField(null=True, of=dict)  # see `compute/usage_audit.py`
     cell = CharField(null=True)  # A server in a cell has no host. See `cells/DESIGN.md` for the next columns.
     cell_generation = IntegerField(default=0)
     cell_report = StructField(ServerReport, null=True)
@@ -198,7 +198,7 @@ class ShelvedFirmwareRow(Table):
 
 
 class KeptCopyRow(Table):
-    """A host that may have a conflicting copy of a server. See `recovery/kept_copies.py`."""
+    """A host that may have a conflicting copy of a server. See `compute/hosts/kept_copies.py`."""
 
     instance_uuid = CharField()
     host = CharField()
@@ -209,7 +209,7 @@ class KeptCopyRow(Table):
 
 
 class StartPermissionRow(Table):
-    """A host that may start a server, or has: see `conductor/start_permission.py`. Until it is withdrawn only that host
+    """A host that may start a server, or has: see `compute/start_permission.py`. Until it is withdrawn only that host
     can say whether the server runs there."""
 
     instance_uuid = CharField()
@@ -224,7 +224,7 @@ class StartPermissionRow(Table):
 
 
 class MigrationRow(Table):
-    """One move of a server, with what its revert needs: see `hosts/migrations.py`."""
+    """One move of a server, with what its revert needs: see `compute/migrations.py`."""
 
     id = AutoField()
     uuid = CharField(unique=True, default=new_id)
@@ -380,7 +380,7 @@ class HostRow(Table):
     lease_renewed_at = FloatField(null=True)  # by the steady clock
     generation = IntegerField(default=0)  # as a resource provider
     service_version = IntegerField(default=0, index=True)  # as last reported
-    written = JsonField(null=True, of=dict)  # by an admin, over what it reports: see `placement/inventory.py`
+    written = JsonField(null=True, of=dict)  # by an admin, over what it reports: see `scheduler/hosts/inventory.py`
     created_at = FloatField(default=now)
     updated_at = FloatField(default=now)
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from peewee import AutoField, BooleanField, CharField, CompositeKey, FloatField, IntegerField, TextField
 
-from nova0.controller.changes.publication import Publication, everyone_if, of_server
 from nova0.controller.db.base_table import JsonField, Table, new_id, now
+from nova0.controller.db.changes.publication import Publication, everyone_if, of_server
 from nova0.controller.db.sql.joined import JoinedField
 
 

@@ -10,11 +10,11 @@ import json
 from collections.abc import Sequence
 from contextlib import suppress
 
-from nova0.controller.compute import block_devices
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.ec2 import kinds
 from nova0.controller.ec2.account import Account, Item
 from nova0.controller.errors import AwsError
+from nova0.controller.servers import block_devices
 
 ROOT_DEVICE = "/dev/vda"
 ROOT_NAMES = (ROOT_DEVICE, "/dev/xvda", "/dev/sda1", "/dev/sda")

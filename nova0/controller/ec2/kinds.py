@@ -6,7 +6,6 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from nova0.controller.compute import boot_image
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow, KeypairRow
 from nova0.controller.db.image_tables import ImageRow
@@ -14,6 +13,7 @@ from nova0.controller.db.network_tables import PortRow, SecurityGroupRow, Securi
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.ec2.account import Account, Kind, T, derived_id
 from nova0.controller.ec2.tables import RecordRow
+from nova0.controller.image import boot_image
 from nova0.controller.network.routing import floating
 from nova0.controller.network.routing.tables import FloatingIpRow, RouterRow
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow

@@ -9,11 +9,12 @@ from pathlib import Path
 
 from nova0.config import CONF
 from nova0.controller import tls
+from nova0.controller.auth import tokens
 from nova0.controller.db import witness
 from nova0.controller.db.migrations import runner
 from nova0.controller.db.witness import StoreRefused
 from nova0.controller.failover.registry import Lease, Registry
-from nova0.controller.identity import credentials, tokens
+from nova0.controller.identity import credentials
 from nova0.controller.volume.encryption import wrapping
 
 MAX_SKEW_S = 30.0

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 
-from nova0.controller.services import HostStatus
+from nova0.controller.hosts.status import HostStatus
 from nova0.mesh.bus import Bus, Member, Status
 from nova0.rpcapi.compute import ComputeAPI
 

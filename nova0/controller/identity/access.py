@@ -13,10 +13,9 @@ from collections.abc import Iterable
 from typing import Any, NoReturn
 
 from nova0.controller import errors
+from nova0.controller.auth import assignments, expiry
 from nova0.controller.caller import Caller
-from nova0.controller.compute.expiry import times as expiry
 from nova0.controller.db.identity_tables import AssignmentRow, ProjectRow, RoleRow, TrustRow
-from nova0.controller.identity import assignments
 from nova0.controller.identity.rows import Row, get_row
 
 MANAGER_GRANTABLE_ROLES = ("reader", "member", "manager")

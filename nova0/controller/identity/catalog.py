@@ -8,8 +8,8 @@ from typing import Any
 
 from nova0.controller.cells import topology
 from nova0.controller.db.identity_tables import CatalogServiceRow, EndpointRow, RegionRow
-from nova0.controller.identity.catalog_ids import id_of
 from nova0.controller.services import Services
+from nova0.controller.specs.catalog_ids import id_of
 
 # (type, name, path under the public address)
 SERVICES = (

@@ -9,7 +9,7 @@ import unicodedata
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from nova0.controller.compute.expiry import times
+from nova0.controller.auth import expiry as times
 from nova0.system.user_text import Text
 
 MAX_ROWS, MAX_ERRORS = 2000, 10

@@ -13,6 +13,18 @@ from typing import Any
 from msgspec.structs import replace
 from peewee import fn
 
+from nova0.controller.auth import assignments
+from nova0.controller.auth.attempts import Attempt
+from nova0.controller.auth.tokens import (
+    LIFETIME_S,
+    Claims,
+    Receipt,
+    TokenInvalid,
+    Tokens,
+    look_up,
+    mark_of,
+    new_audit_id,
+)
 from nova0.controller.db.identity_tables import (
     ApplicationCredentialRow,
     CredentialRow,
@@ -23,18 +35,7 @@ from nova0.controller.db.identity_tables import (
 )
 from nova0.controller.db.store import Store
 from nova0.controller.errors import Forbidden, NotFound
-from nova0.controller.identity import assignments, credentials, passwords
-from nova0.controller.identity.attempts import Attempt
-from nova0.controller.identity.tokens import (
-    LIFETIME_S,
-    Claims,
-    Receipt,
-    TokenInvalid,
-    Tokens,
-    look_up,
-    mark_of,
-    new_audit_id,
-)
+from nova0.controller.identity import credentials, passwords
 
 METHODS = ("password", "totp", "token", "application_credential")
 TRUST = "OS-TRUST:trust"

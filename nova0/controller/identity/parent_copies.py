@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from nova0.controller.compute.expiry import times as expiry
+from nova0.controller.auth import expiry
 from nova0.controller.db.identity_tables import DomainRow, ProjectRow
 from nova0.controller.errors import Conflict
 from nova0.objects.cell import ProjectCopy

@@ -12,9 +12,9 @@ import argon2
 from oslo_config import cfg, types
 
 from nova0.config import CONF, declare
+from nova0.controller.auth.attempts import Attempt, Turns
 from nova0.controller.db.identity_tables import UserRow
 from nova0.controller.errors import BadRequest
-from nova0.controller.identity.attempts import Attempt, Turns
 from nova0.system.threads import Aside, offload
 
 # What OWASP recommends for 19 MiB. RFC 9106's second choice, 64 MiB and 3 passes, is too much for a small box.

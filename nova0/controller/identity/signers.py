@@ -7,9 +7,9 @@ from typing import NamedTuple
 
 import msgspec
 
+from nova0.controller.auth.tokens import Identity, TokenInvalid, look_up, mark_of
 from nova0.controller.db.identity_tables import CredentialRow, UserRow
 from nova0.controller.identity import credentials, login
-from nova0.controller.identity.tokens import Identity, TokenInvalid, look_up, mark_of
 from nova0.controller.services import Services
 
 

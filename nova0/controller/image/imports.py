@@ -1,6 +1,6 @@
 """The tasks of image imports, and the transfer of data from the stage, a URL or another image store.
 
-`workflows/import_image.py` runs each import. A transfer holds a lock file that is removed with the image, so it notices
+`import_image.py` runs each import. A transfer holds a lock file that is removed with the image, so it notices
 a deletion without reading the database.
 """
 

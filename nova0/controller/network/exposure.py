@@ -10,8 +10,8 @@ from peewee import CharField, FloatField, IntegerField
 
 from nova0.config import CONF, declare
 from nova0.controller import errors
-from nova0.controller.changes.publication import Publication
 from nova0.controller.db.base_table import Table, new_id, now
+from nova0.controller.db.changes.publication import Publication
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Topic, notify

@@ -7,20 +7,20 @@ commits, and a reader that has seen one has seen all below it.
 from __future__ import annotations
 
 import datetime
+from collections.abc import Callable
 from typing import Any
 
 import msgspec
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
-from nova0.controller.conductor import kinds
-from nova0.controller.conductor.kinds import Kind, Payload
 from nova0.controller.db.base_table import new_id, now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import OperationRow, OutboxRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Topic, notify
 from nova0.controller.notifications import payloads
+from nova0.controller.notifications.payloads import Payload
 
 declare([cfg.IntOpt("notification_days", default=7, min=1, help="Days for which notifications are kept for replay.")])
 
@@ -32,11 +32,12 @@ _ADD = (
 _RANGE = "SELECT (SELECT min(id) FROM outbox), (SELECT max(id) FROM outbox)"
 
 
-def of_operation(row: OperationRow, phase: str, error: str | None = None) -> None:
-    """`phase`: start, end or error."""
-    kind, server = kinds.known().get(row.kind, Kind), InstanceRow.one("uuid", row.subject)
-    if server is not None:
-        name, version, more = kind.payload(server, row.data)
+def of_operation(
+    row: OperationRow, event: str, payload: Callable[[InstanceRow, dict[str, Any]], Payload], error: str | None
+) -> None:
+    """Add the notification `instance.EVENT` for an operation on a server."""
+    if (server := InstanceRow.one("uuid", row.subject)) is not None:
+        name, version, more = payload(server, row.data)
         fault = None if error is None else payloads.fault(error, row.step or "", row.kind)
         asked = {
             "request_id": row.request_id,
@@ -44,7 +45,7 @@ def of_operation(row: OperationRow, phase: str, error: str | None = None) -> Non
             "action_initiator_project": row.project_id,
         }
         add(
-            f"instance.{kind.notified_as or row.kind}.{phase}",
+            f"instance.{event}",
             server,
             (name, version, {"fault": fault, **asked, **more}),
         )

@@ -13,6 +13,8 @@ from nova0.objects.flavor import Flavor
 from nova0.objects.network.topology import tap_name
 from nova0.objects.states import PowerState
 
+Payload = tuple[str, str, dict[str, Any]]  # of a notification: its name and version, and what it has beside the server
+
 _ADDRESSES = """
     SELECT port.id, mac_address, network.name, ip_address FROM port JOIN network ON network.id = port.network_id
     JOIN fixed_address ON port_id = port.id WHERE device_id = ? AND substr(device_owner, 1, 8) = 'compute:'

@@ -10,12 +10,12 @@ from typing import Any
 from peewee import fn
 
 from nova0.controller.db.compute_tables import ClaimRow, HostRow, InstanceRow, MigrationRow
+from nova0.controller.db.placement_tables import AllocationRow, ConsumerRow
 from nova0.controller.errors import BadRequest, Conflict, NotFound
 from nova0.controller.placement import providers
-from nova0.controller.placement.inventory import Inventory
 from nova0.controller.placement.providers import Provider
-from nova0.controller.placement.tables import AllocationRow, ConsumerRow
 from nova0.controller.scheduler.hosts.host_view import MOVE, STANDARD, Taken
+from nova0.controller.scheduler.hosts.inventory import Inventory
 
 NOBODY = "00000000-0000-0000-0000-000000000000"  # project and user of a consumer that was written without them
 UNKNOWN = "unknown"  # and its type

@@ -9,11 +9,11 @@ from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from functools import cache
 
+from nova0.controller.db.placement_tables import CustomNameRow
 from nova0.controller.db.store import Store
 from nova0.controller.errors import BadRequest, Conflict, NotFound
 from nova0.controller.placement import providers
 from nova0.controller.placement.providers import Provider
-from nova0.controller.placement.tables import CustomNameRow
 
 MOST_CUSTOM = 4096  # of each kind
 _MOST_NAMED = 10  # names in an error

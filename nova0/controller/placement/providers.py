@@ -13,15 +13,15 @@ from peewee import fn
 
 from nova0.config import CONF
 from nova0.controller.db.compute_tables import AggregateRow, HostRow
+from nova0.controller.db.placement_tables import AllocationRow, ProviderRow
 from nova0.controller.db.store import Store, Topic, notify
 from nova0.controller.errors import Conflict, NotFound
 from nova0.controller.hosts import aggregates, host_records
-from nova0.controller.placement.inventory import Inventory, Written, amended, differences
-from nova0.controller.placement.tables import AllocationRow, ProviderRow
 from nova0.controller.scheduler import options  # noqa: F401  (declares the ratios)
 from nova0.controller.scheduler.hosts import capacity
 from nova0.controller.scheduler.hosts.aggregate_values import metadata_of
 from nova0.controller.scheduler.hosts.host_view import STANDARD
+from nova0.controller.scheduler.hosts.inventory import Inventory, Written, amended, differences
 
 PAGE = 100  # providers read at once: others wait for the store meanwhile
 MOST_PROVIDERS = 10_000  # that are no host

@@ -15,8 +15,8 @@ from oslo_config import cfg
 from nova0.config import CONF, declare
 from nova0.controller.db.compute_tables import KeypairRow, QuotaRow, UserQuotaRow
 from nova0.controller.db.sql.connection import DATABASE
-from nova0.controller.identity.catalog_ids import id_of
 from nova0.controller.quota.enforcement import UNLIMITED, effective_limits
+from nova0.controller.specs.catalog_ids import id_of
 
 CLASS = "default"  # project_id of rows that replace the configured defaults
 

@@ -15,13 +15,13 @@ from typing import Any
 
 import msgspec
 
-from nova0.controller.compute.warm_pool import is_spare
 from nova0.controller.db.compute_tables import BackupPlanRow, InstanceRow, ServerGroupRow
 from nova0.controller.db.network_tables import PortRow
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.ec2 import kinds
 from nova0.controller.ec2.tables import RecordRow
 from nova0.controller.network.exposure import ExposedPortRow
+from nova0.controller.servers.instances import is_spare
 from nova0.controller.volume.encryption import keys
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow, VolumeSnapshotRow
 from nova0.objects.server_spec import ServerSpec

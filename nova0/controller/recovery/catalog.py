@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from nova0.controller.compute import server_actions
-from nova0.controller.conductor.instance_view import instance_of
+from nova0.controller.compute.instance_view import instance_of
 from nova0.controller.conductor.operation import OperationContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.network import facade as networks
+from nova0.controller.servers import server_actions
 from nova0.controller.volume import attachments, work
 from nova0.controller.volume.encryption import keys
 from nova0.controller.volume.orders import label_of, on_the_wire

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection
 from functools import partial
 
+from nova0.controller.compute.hosts import kept_copies
 from nova0.controller.conductor.operation import OperationContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow
 from nova0.controller.errors import ApiError
-from nova0.controller.recovery import adoption, differences, kept_copies, lost_snapshots, missing, volume_rows
+from nova0.controller.recovery import adoption, differences, lost_snapshots, missing, volume_rows
 from nova0.controller.recovery.differences import Finding
 from nova0.controller.recovery.inventory import Inventory
 from nova0.controller.volume.tables import VolumeRow

@@ -7,12 +7,12 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-from nova0.controller.compute import warm_pool
 from nova0.controller.db.compute_tables import InstanceRow, PastInstanceRow
-from nova0.controller.hosts import deferred_calls, migrations
+from nova0.controller.hosts import deferred_calls
 from nova0.controller.network import facade as networks
 from nova0.controller.recovery import adoption, server_rows, volume_rows
 from nova0.controller.recovery.inventory import Inventory
+from nova0.controller.servers import instances
 from nova0.controller.volume import attachments
 from nova0.controller.volume.tables import VolumeRow
 from nova0.objects import instant
@@ -42,7 +42,7 @@ def of_server(inventory: Inventory, uuid: str, choose: Collection[str]) -> Findi
         newer = {at: one for at, one in copies.items() if not deleted or one.guest.generation > deleted.generation}
         return _new_server(inventory, uuid, newer) if newer else None
     if all(_replacements(one.guest.generation) <= _replacements(row.generation) for one in copies.values()):
-        migration = migrations.unconfirmed(uuid)
+        migration = instances.unconfirmed_migration(uuid)
         expected = {debt.host for debt in deferred_calls.of_server(uuid)} | {
             migration.source_compute if migration else ""
         }
@@ -100,7 +100,7 @@ def _new_server(inventory: Inventory, uuid: str, copies: dict[str, ServerCopy]) 
 
 def _is_taken_spare(row: InstanceRow, copy: ServerCopy) -> bool:
     """Return whether a request has taken a spare since the backup. Its disk then has a user's data."""
-    return warm_pool.is_spare(row) and copy.instance is not None and not instant.is_spare(copy.instance.metadata)
+    return instances.is_spare(row) and copy.instance is not None and not instant.is_spare(copy.instance.metadata)
 
 
 def _replacements(generation: int) -> int:

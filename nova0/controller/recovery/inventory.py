@@ -11,8 +11,8 @@ from typing import TypeVar
 import gevent
 from gevent.pool import Pool
 
+from nova0.controller.compute.hosts.reports import HIGHEST_ADOPTED
 from nova0.controller.conductor.operation import OperationContext
-from nova0.controller.conductor.reports import HIGHEST_ADOPTED
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow

@@ -7,9 +7,9 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
+from nova0.controller.compute import start_permission
 from nova0.controller.compute.operations.recover import Recover
-from nova0.controller.compute.server_actions import system_context
-from nova0.controller.conductor import instance_actions, start_permission
+from nova0.controller.conductor import instance_actions
 from nova0.controller.conductor.operation import OperationContext, set_instance
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import new_id
@@ -20,6 +20,7 @@ from nova0.controller.hosts import deferred_calls
 from nova0.controller.network import facade as networks
 from nova0.controller.recovery import missing, port_rows, server_rows, volume_rows
 from nova0.controller.recovery.inventory import Inventory
+from nova0.controller.servers.server_actions import system_context
 from nova0.controller.volume import attachments, snapshots, work
 from nova0.controller.volume.encryption import keys
 from nova0.controller.volume.migration.targets import LEAP

@@ -10,10 +10,10 @@ from typing import Any, NamedTuple, TypeVar
 
 from msgspec import structs
 
+from nova0.controller.auth import expiry
 from nova0.controller.cells import topology
 from nova0.controller.cells.child.access import INVITATION_FACT
 from nova0.controller.compute.consoles.tokens import ConsoleTokenRow
-from nova0.controller.compute.expiry import times as expiry
 from nova0.controller.db.base_table import Table, new_id, now
 from nova0.controller.db.compute_tables import KeypairRow
 from nova0.controller.db.identity_tables import (

@@ -6,6 +6,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from nova0.controller.compute import migrations
+from nova0.controller.compute.hosts import kept_copies
 from nova0.controller.conductor.operation import set_instance
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import (
@@ -19,11 +21,12 @@ from nova0.controller.db.compute_tables import (
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Topic, notify
 from nova0.controller.errors import Conflict
-from nova0.controller.hosts import deferred_calls, migrations, zones
+from nova0.controller.hosts import deferred_calls, zones
 from nova0.controller.network import facade as networks
-from nova0.controller.recovery import adoption, kept_copies, port_rows, volume_rows
+from nova0.controller.recovery import adoption, port_rows, volume_rows
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.request import Request
+from nova0.controller.servers import instances
 from nova0.objects.backup import SavedServer
 from nova0.objects.fields import STRIDE
 from nova0.objects.recovery import ServerCopy
@@ -127,7 +130,7 @@ def unplace(row: InstanceRow) -> None:
     uuid = row.uuid
     if row.host:
         kept_copies.keep(uuid, row.host)
-    if migration := migrations.unconfirmed(uuid):
+    if migration := instances.unconfirmed_migration(uuid):
         migrations.set_status(migration.uuid, "error")
     claims.free(uuid)
     deferred_calls.discard(uuid)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from nova0.controller.auth import expiry
 from nova0.controller.caller import Caller
-from nova0.controller.compute.expiry import times as expiry
 from nova0.controller.db.identity_tables import DomainRow, ProjectRow
 from nova0.controller.errors import ApiError, AwsError
 from nova0.controller.s3.tables import BucketRow

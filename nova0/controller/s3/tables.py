@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 from peewee import BigIntegerField, BooleanField, CharField, CompositeKey, FloatField, IntegerField, TextField
 
-from nova0.controller.changes.publication import Publication
 from nova0.controller.db.base_table import JsonField, StructField, Table, now
+from nova0.controller.db.changes.publication import Publication
 
 
 class Attributes(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -8,9 +8,9 @@ from typing import Any, NamedTuple
 import msgspec
 
 from nova0.controller.db.compute_tables import ClaimRow, InstanceRow, ServerGroupRow
-from nova0.controller.network.physical.needs import Needs, of_server
 from nova0.controller.numbers import whole
 from nova0.controller.scheduler.hosts.host_view import PCI, STANDARD, Taken
+from nova0.controller.scheduler.network_needs import Needs, of_server
 from nova0.controller.scheduler.values.hints import as_list
 from nova0.controller.volume import attachments
 from nova0.objects import capabilities, nodes, numa

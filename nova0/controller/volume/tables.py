@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from peewee import BigIntegerField, BooleanField, CharField, FloatField, IntegerField, TextField
 
-from nova0.controller.changes.publication import Publication
 from nova0.controller.db.base_table import JsonField, Table, new_id, now
+from nova0.controller.db.changes.publication import Publication
 
 MAX_PROPERTIES = 128  # This limits metadata items, extra specs and QoS keys.
 NO_PROJECT = "migration"  # in place of the project of a migration's target

@@ -10,8 +10,7 @@ from typing import Any
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import now
 from nova0.controller.errors import BadRequest, NotFound
-from nova0.controller.notifications import volumes as notifications
-from nova0.controller.volume import attachments, quotas, types, usage, work
+from nova0.controller.volume import attachments, notifications, quotas, types, usage, work
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 from nova0.controller.volume.type_tables import VolumeTransferRow
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import math
 from typing import Any
 
-from nova0.controller.compute import boot_image
 from nova0.controller.context import RequestContext
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.hosts import zones
+from nova0.controller.image import boot_image
 from nova0.controller.volume import attachments, messages, quotas, snapshots, types, work
 from nova0.controller.volume.encryption import keys
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow

@@ -12,7 +12,7 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import now
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import BadRequest
-from nova0.controller.notifications import volumes as notifications
+from nova0.controller.volume import notifications
 from nova0.controller.volume.orders import on_the_wire
 from nova0.controller.volume.tables import NO_PROJECT, Stored, VolumeBackupRow, VolumeRow, VolumeSnapshotRow
 from nova0.trace import propagation

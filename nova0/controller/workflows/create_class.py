@@ -9,10 +9,11 @@ from typing import Any, TypeVar
 import msgspec
 from msgspec import UNSET
 
+from nova0.controller.auth import expiry as times
 from nova0.controller.caller import Caller
-from nova0.controller.compute.expiry import times
 from nova0.controller.compute.service import quotas as compute_quotas
 from nova0.controller.conductor.base import Done, Failed, RetryAfter
+from nova0.controller.conductor.workflow import Progress, Workflow
 from nova0.controller.db.identity_tables import ProjectRow, RoleRow, UserRow
 from nova0.controller.errors import ApiError, Conflict
 from nova0.controller.identity import class_list
@@ -23,7 +24,6 @@ from nova0.controller.image.service import quotas as image_quotas
 from nova0.controller.network.service import default_network
 from nova0.controller.network.service import quotas as network_quotas
 from nova0.controller.volume.service import quotas as volume_quotas
-from nova0.controller.workflows.base import Progress, Workflow
 
 Account = TypeVar("Account", UserRow, ProjectRow)
 _SET_QUOTAS: dict[str, Callable[[Caller, str, Any], object]] = {

@@ -10,18 +10,18 @@ from dataclasses import replace
 import msgspec
 
 from nova0.controller.caller import Caller
-from nova0.controller.compute import warm_pool
+from nova0.controller.compute import migrations
 from nova0.controller.compute.service import server_actions
 from nova0.controller.compute.service import servers as server_service
 from nova0.controller.conductor.base import Done, Failed, RetryAfter
+from nova0.controller.conductor.workflow import Progress, Result, Workflow
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, MigrationRow
 from nova0.controller.db.operation_tables import UNDER_WAY, OperationRow
 from nova0.controller.errors import ApiError, NotFound
-from nova0.controller.hosts import migrations
+from nova0.controller.servers import instances
 from nova0.controller.volume import work
 from nova0.controller.volume.service import volume_actions
 from nova0.controller.volume.tables import VolumeRow
-from nova0.controller.workflows.base import Progress, Result, Workflow
 from nova0.objects.states import VmState
 
 BUSY_TIMEOUT_S = 3600.0  # The limit on waiting for a task that someone else started on a server.
@@ -116,7 +116,7 @@ class Drain(Workflow[DrainState]):
             if self.state.waited_s > BUSY_TIMEOUT_S and not (cold or live):
                 raise Failed(f"the server is still busy with {server.task_state or busy[0].kind}")
             return None
-        if warm_pool.is_spare(server):  # A spare has no data, and cannot be moved.
+        if instances.is_spare(server):  # A spare has no data, and cannot be moved.
             self._start(server_service.delete, id)
         elif state == VmState.RESIZED and cold:
             self._start(server_actions.confirm_resize, id)

@@ -7,10 +7,11 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, ClassVar
 
+from nova0.controller.auth import expiry as times
 from nova0.controller.caller import Caller
-from nova0.controller.compute.expiry import times
 from nova0.controller.compute.service import server_actions
 from nova0.controller.conductor.base import Done, Failed, RetryAfter
+from nova0.controller.conductor.workflow import Progress, Workflow
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.network_tables import (
@@ -44,7 +45,6 @@ from nova0.controller.s3 import buckets
 from nova0.controller.s3.tables import BucketRow
 from nova0.controller.volume.service import backups, volumes
 from nova0.controller.volume.tables import VolumeBackupRow, VolumeRow
-from nova0.controller.workflows.base import Progress, Workflow
 
 DELETION_TIMEOUT_S = 120.0
 

@@ -7,18 +7,18 @@ from typing import Any
 import msgspec
 
 from nova0.controller.caller import Caller, service_call, transactional
+from nova0.controller.compute.hosts import compute_services
 from nova0.controller.conductor import cancellation, kinds
+from nova0.controller.conductor.workflow import SUBJECT_KIND, Workflow
 from nova0.controller.db.identity_tables import ProjectRow, UserRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import BadRequest, Conflict, NotFound
-from nova0.controller.hosts import compute_services
 from nova0.controller.identity import attributes, class_list
 from nova0.controller.identity.class_list import CLASS, Student
 from nova0.controller.identity.credentials import Vault
 from nova0.controller.identity.rows import get_row
 from nova0.controller.volume.scheduler import pools
 from nova0.controller.volume.type_tables import VolumeServiceRow
-from nova0.controller.workflows.base import SUBJECT_KIND, Workflow
 from nova0.controller.workflows.create_class import ClassState, CreateClass, find_account
 from nova0.controller.workflows.drain import Drain, DrainState
 from nova0.controller.workflows.purge import Purge, PurgeState, Reset

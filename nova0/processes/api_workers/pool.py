@@ -26,7 +26,7 @@ from oslo_config import cfg
 
 from nova0.config import CONF, declare
 from nova0.controller.api.application import add_shared
-from nova0.controller.identity.tokens import GENERATION_BYTES, Tokens
+from nova0.controller.auth.tokens import GENERATION_BYTES, Tokens
 from nova0.controller.services import Services
 from nova0.processes import watchdog  # noqa: F401  (declares what is read here)
 from nova0.processes.api_workers.channel import Channel, is_own_user

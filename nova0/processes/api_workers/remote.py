@@ -20,9 +20,9 @@ from typing import Any
 import gevent
 import msgspec
 
-from nova0.controller.changes.batch import Batch
+from nova0.controller.auth.tokens import GENERATION_BYTES, Tokens
+from nova0.controller.db.changes.batch import Batch
 from nova0.controller.db.store import Store
-from nova0.controller.identity.tokens import GENERATION_BYTES, Tokens
 from nova0.controller.services import Services
 from nova0.mesh.errors import MeshError, NotAllowed, StreamBroken
 from nova0.mesh.streams.stream import Stream

@@ -16,13 +16,13 @@ from typing import Any, cast
 import gevent
 from gevent.event import AsyncResult, Event
 
-from nova0.controller.changes.batch import Batch
-from nova0.controller.changes.feed import Source
-from nova0.controller.compute.long_poll import LongPoll
+from nova0.controller.auth.attempts import LONGEST_WAIT_S, Attempt, TooMany, Wait
 from nova0.controller.db.backends.factory import Location
+from nova0.controller.db.changes.batch import Batch
+from nova0.controller.db.changes.feed import Source
+from nova0.controller.db.changes.long_poll import LongPoll
 from nova0.controller.db.store import Store, Topic
 from nova0.controller.hosts.liveness import unknown_status
-from nova0.controller.identity.attempts import LONGEST_WAIT_S, Attempt, TooMany, Wait
 from nova0.controller.image import catalogue
 from nova0.controller.quota.images import Uploads
 from nova0.controller.services import HostStatus, Services

@@ -19,9 +19,9 @@ from gevent.os import fork_gevent
 from nova0 import config, log
 from nova0.config import CONF
 from nova0.controller.api import application
+from nova0.controller.auth.tokens import GENERATION_BYTES, Tokens
 from nova0.controller.db.backends.factory import open_store
 from nova0.controller.db.store import Store
-from nova0.controller.identity.tokens import GENERATION_BYTES, Tokens
 from nova0.processes import api_ports, report
 from nova0.processes.api_workers.channel import Channel
 from nova0.processes.api_workers.shared import Settings, services_of_worker

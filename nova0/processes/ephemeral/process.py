@@ -12,8 +12,8 @@ from nova0 import config, log, rpcapi
 from nova0.controller.api.application import make_app
 from nova0.controller.api.fault_injection import Gate
 from nova0.controller.api.http import server
+from nova0.controller.auth.attempts import Attempts
 from nova0.controller.conductor import kinds
-from nova0.controller.identity.attempts import Attempts
 from nova0.controller.testing.faults import Faults
 from nova0.controller.testing.saved_state import SavedState
 from nova0.mesh.node import Node

@@ -16,11 +16,11 @@ from nova0.cli.cluster import joining_token
 from nova0.cli.commands import schedule_simulate
 from nova0.cli.failure import Failure
 from nova0.cli.servers import user_data
+from nova0.controller.auth import expiry as times
+from nova0.controller.auth.policy import Policy
 from nova0.controller.compute import key_formats
-from nova0.controller.compute.expiry import times
 from nova0.controller.context import RequestContext
 from nova0.controller.errors import BadRequest
-from nova0.controller.identity.policy import Policy
 from nova0.system import user_text
 from tests.unit.cli.test_up import box as box  # a fixture
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from gevent.event import Event
 
-from nova0.controller.conductor import departure
+from nova0.controller.compute.hosts import departure
 from nova0.controller.db.compute_tables import AggregateRow, ClaimRow, FaultRow, HostRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.volume.tables import VolumeRow

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 from nova0.agents import conductor as agent
 
-from nova0.controller.conductor import instance_view, reports
+from nova0.controller.compute import instance_view
+from nova0.controller.compute.hosts import reports
 from nova0.controller.db.base_table import new_id
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow, SecurityGroupRow, SecurityGroupRuleRow, SubnetRow

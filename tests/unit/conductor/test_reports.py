@@ -6,7 +6,7 @@ import gevent
 import msgspec
 import pytest
 
-from nova0.controller.conductor import reports
+from nova0.controller.compute.hosts import reports
 from nova0.controller.db.compute_tables import ActionRow, HostRow, InstanceRow
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.hosts.host_view import Taken

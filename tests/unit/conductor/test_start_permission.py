@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from nova0.controller.compute.server_actions import begin
-from nova0.controller.conductor import start_permission
+from nova0.controller.compute import start_permission
 from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.servers.server_actions import begin
 from nova0.objects.errors import Stale, StartRefused
 from nova0.rpcapi.conductor import ConductorAPI
 from tests.waiting import wait_until

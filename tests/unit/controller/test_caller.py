@@ -6,10 +6,10 @@ import pytest
 
 from nova0.controller.api import application
 from nova0.controller.api.resource import routes_of
+from nova0.controller.auth.policy import Policy, call_name
 from nova0.controller.caller import REQUIRED_ROLES, Caller, service_call
 from nova0.controller.context import RequestContext
 from nova0.controller.errors import ApiError, NotFound
-from nova0.controller.identity.policy import Policy, call_name
 
 
 @service_call("network POST /routers", needs="member", resource="router")

@@ -7,10 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from nova0.controller.auth import tokens
+from nova0.controller.auth.tokens import Claims, TokenInvalid, Tokens
 from nova0.controller.db.identity_tables import AssignmentRow, ProjectRow, UserRow
-from nova0.controller.identity import tokens
 from nova0.controller.identity.bootstrap import bootstrap
-from nova0.controller.identity.tokens import Claims, TokenInvalid, Tokens
 from tests import stores
 
 pytestmark = pytest.mark.quick

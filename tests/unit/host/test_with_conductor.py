@@ -9,7 +9,7 @@ import gevent
 import pytest
 from nova0.agents.images import ImagesAgent
 
-from nova0.controller.conductor import start_permission
+from nova0.controller.compute import start_permission
 from nova0.controller.db.compute_tables import ActionRow, InstanceRow
 from nova0.controller.image.catalogue import ref, register_file
 from nova0.controller.scheduler.hosts import claims

@@ -13,12 +13,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec import structs
 
-from nova0.controller.network.physical.needs import Needs
 from nova0.controller.scheduler import selection
 from nova0.controller.scheduler.class_loader import built_in
 from nova0.controller.scheduler.drivers.filter_scheduler import FILTERS, WEIGHTS
 from nova0.controller.scheduler.filter import Filter
 from nova0.controller.scheduler.hosts.host_columns import HostColumns
+from nova0.controller.scheduler.network_needs import Needs
 from nova0.controller.scheduler.selection import Trace, Weighing
 from nova0.controller.scheduler.weigher import Weigher
 from nova0.objects.capabilities import Capabilities, Operation

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from nova0.controller.network.physical.needs import Needs
 from nova0.controller.scheduler.class_loader import built_in, load
 from nova0.controller.scheduler.drivers.filter_scheduler import FILTERS
 from nova0.controller.scheduler.filter import Filter
+from nova0.controller.scheduler.network_needs import Needs
 from nova0.objects.capabilities import Capabilities
 from nova0.objects.devices import BIOS, UEFI, GuestDevices
 from nova0.objects.host import Carries, Hardware

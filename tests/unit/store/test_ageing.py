@@ -13,8 +13,8 @@ import pytest
 
 from nova0.config import CONF
 from nova0.controller.compute import usage
+from nova0.controller.compute.hosts import reports
 from nova0.controller.compute.operations.staged import new_disk_id
-from nova0.controller.conductor import reports
 from nova0.controller.db import ageing, slow_clock
 from nova0.controller.db.compute_tables import (
     ActionEventRow,
@@ -27,8 +27,8 @@ from nova0.controller.db.compute_tables import (
 from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.db.sql.connection import DATABASE
-from nova0.controller.db.transfer import archive
 from nova0.controller.image import catalogue, storage
+from nova0.controller.recovery import archive
 from nova0.controller.upkeep import DAY_S, Upkeep
 from nova0.objects.flavor import Flavor
 from nova0.objects.host import GuestInfo

@@ -9,8 +9,8 @@ from contextlib import closing, contextmanager
 import pytest
 
 from nova0.cli.store.carry_over import CarryOver
+from nova0.controller.auth.expiry import EXPIRES_AT
 from nova0.controller.cells import topology
-from nova0.controller.compute.expiry.times import EXPIRES_AT
 from nova0.controller.db import facts
 from nova0.controller.db.backends import factory
 from nova0.controller.db.compute_tables import UNREADABLE, InstanceRow, spec_columns

@@ -15,10 +15,10 @@ from urllib.parse import parse_qsl
 from nova0 import log
 from nova0.controller.api import authentication
 from nova0.controller.api.http import connections, request_ids
+from nova0.controller.auth.tokens import Identity
 from nova0.controller.caller import Caller
 from nova0.controller.db.store import StoreDamaged, StoreUnavailable
 from nova0.controller.errors import ApiError, AwsError
-from nova0.controller.identity.tokens import Identity
 from nova0.controller.services import Services
 from nova0.system import atomic_file
 from nova0.trace import propagation

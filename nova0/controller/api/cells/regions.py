@@ -18,9 +18,9 @@ from nova0.controller.api.request import Answer
 from nova0.controller.api.service import Service
 from nova0.controller.api.versions import network as network_versions
 from nova0.controller.api.versions import volume as volume_versions
+from nova0.controller.auth.tokens import is_parent
 from nova0.controller.caller import Caller
 from nova0.controller.cells import paths, topology
-from nova0.controller.cells.child.access import is_parent
 from nova0.controller.cells.parent import actions, copies
 from nova0.controller.cells.parent.client import Actor, CellUnreachable, Link
 from nova0.controller.context import RequestContext

@@ -8,8 +8,9 @@ from nova0.controller.api.compute.views import times
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.cells import topology
-from nova0.controller.hosts import compute_services, zones
-from nova0.controller.hosts.compute_services import COMPUTE, Service
+from nova0.controller.compute.hosts import compute_services
+from nova0.controller.compute.hosts.compute_services import COMPUTE, Service
+from nova0.controller.hosts import zones
 
 _LISTED_RESPONSE = {"availabilityZoneInfo": [{"zoneName": object, "zoneState": {"available": object}, "hosts": object}]}
 

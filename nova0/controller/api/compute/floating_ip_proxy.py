@@ -11,12 +11,12 @@ from nova0.controller.api.compute.server_actions import PATH
 from nova0.controller.api.network import if_match
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.compute import instances
 from nova0.controller.db.network_tables import NetworkRow, PortRow
 from nova0.controller.formats import validation as v
 from nova0.controller.network.routing import external
 from nova0.controller.network.routing.tables import FloatingIpRow
 from nova0.controller.network.service import access, floating_ips
+from nova0.controller.servers import instances
 
 _IPS, _LAST, _LAST_ACTION = "/os-floating-ips", "2.35", "2.43"
 _CREATE = v.or_null(v.obj({"pool": v.or_null(v.TEXT)}, extra=True))

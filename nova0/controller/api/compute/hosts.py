@@ -6,10 +6,10 @@ from typing import Any, NoReturn
 
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.compute.hosts import compute_services
 from nova0.controller.db.compute_tables import ClaimRow, HostRow, InstanceRow
 from nova0.controller.errors import NotFound, Unimplemented
 from nova0.controller.formats import validation as v
-from nova0.controller.hosts import compute_services
 
 _QUERY = {"service": v.TEXT, "zone": v.TEXT}
 _WORD = {"type": "string", "enum": ["enable", "disable", "Enable", "Disable", "ENABLE", "DISABLE"]}

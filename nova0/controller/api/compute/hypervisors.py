@@ -12,12 +12,12 @@ from nova0.controller import numbers
 from nova0.controller.api import paging
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.compute.hosts.compute_services import OF_CONTROLLER
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.db.sql.pages import TRUE, Order
 from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.formats import validation as v
-from nova0.controller.hosts.compute_services import OF_CONTROLLER
 from nova0.controller.numbers import whole
 
 _PATTERN = {"hypervisor_hostname_pattern": v.TEXT, "with_servers": v.TEXT}

@@ -11,10 +11,10 @@ from nova0.controller.api.compute.views.links import pair
 from nova0.controller.api.image import search
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.compute import boot_image
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.formats import validation as v
+from nova0.controller.image import boot_image
 from nova0.controller.image.service import images
 from nova0.controller.image.service import metadata as service
 from nova0.controller.numbers import whole

@@ -9,10 +9,10 @@ from nova0.controller.api import paging
 from nova0.controller.api.compute.views import links, times
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.compute import migrations
 from nova0.controller.db.compute_tables import MigrationRow
 from nova0.controller.errors import BadRequest, Forbidden
 from nova0.controller.formats import validation as v
-from nova0.controller.hosts import migrations
 
 _QUERY: dict[str, Any] = {
     name: v.TEXT for name in ("hidden", "host", "instance_uuid", "source_compute", "status", "migration_type")

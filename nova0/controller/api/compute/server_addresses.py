@@ -10,14 +10,15 @@ from nova0.controller.api.compute.views import security_group
 from nova0.controller.api.compute.views.server import addresses_by_network
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.compute import instances, security_groups
-from nova0.controller.compute.instances import Address
+from nova0.controller.compute import security_groups
 from nova0.controller.conductor.kinds import Awaited
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import PortRow
 from nova0.controller.errors import NotFound
 from nova0.controller.formats import validation as v
 from nova0.controller.network.service import server_interfaces as service
+from nova0.controller.servers import instances
+from nova0.controller.servers.instances import Address
 
 
 @route("GET", "/servers/<server_id>/ips", needs="reader", returns={"addresses": dict})

@@ -9,11 +9,12 @@ from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.api.compute.views.links import pair
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
-from nova0.controller.compute import block_devices, create
+from nova0.controller.compute import create
 from nova0.controller.compute.create import Wanted
 from nova0.controller.compute.service import servers as service
 from nova0.controller.errors import BadRequest
 from nova0.controller.formats import validation as v
+from nova0.controller.servers import block_devices
 
 _CREATE_SERVERS_RESPONSE = ({"reservation_id": object}, {"server": object})
 

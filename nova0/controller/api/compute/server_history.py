@@ -12,11 +12,11 @@ from nova0.controller.api.compute.views import times
 from nova0.controller.api.compute.views.server import host_id
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.compute import instances, server_actions
 from nova0.controller.db.compute_tables import ActionEventRow, ActionRow, InstanceRow
 from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.formats import validation as v
 from nova0.controller.hosts import privacy
+from nova0.controller.servers import instances, server_actions
 
 PATH = "/servers/<server_id>/os-instance-actions"
 _QUERY = {"2.1": {}, "2.58": {**paging.QUERY, "changes-since": v.TEXT},

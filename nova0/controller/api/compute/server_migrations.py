@@ -7,9 +7,9 @@ from typing import Any
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.compute import migrations
 from nova0.controller.compute.service import server_migrations as service
 from nova0.controller.db.compute_tables import MigrationRow
-from nova0.controller.hosts import migrations
 
 PATH = "/servers/<server_id>/migrations"
 _BYTES = [f"{what}_{part}" for what in ("memory", "disk") for part in ("total", "processed", "remaining")]

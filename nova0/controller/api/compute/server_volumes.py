@@ -7,10 +7,10 @@ from typing import Any
 from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
-from nova0.controller.compute import instances
 from nova0.controller.compute.service import server_volumes as service
 from nova0.controller.errors import BadRequest
 from nova0.controller.formats import validation as v
+from nova0.controller.servers import instances
 from nova0.controller.volume import attachments
 from nova0.controller.volume.servers import mappings
 from nova0.controller.volume.tables import VolumeAttachmentRow

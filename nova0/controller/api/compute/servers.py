@@ -15,10 +15,12 @@ from nova0.controller.api.compute.schemas import server as schemas
 from nova0.controller.api.compute.views import server as views
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.compute import instances, long_poll, server_filters
+from nova0.controller.compute import server_filters
 from nova0.controller.compute.service import servers as service
+from nova0.controller.db.changes import long_poll
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.sql.pages import Position
+from nova0.controller.servers import instances
 from nova0.system import cooperative
 
 PIECE = 250  # servers read from the store and shown at once

@@ -7,10 +7,10 @@ from typing import Any
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.compute.hosts.compute_services import Service
 from nova0.controller.compute.service import hosts as service
 from nova0.controller.errors import ApiError, BadRequest
 from nova0.controller.formats import validation as v
-from nova0.controller.hosts.compute_services import Service
 from nova0.controller.numbers import whole
 
 _QUERY = {"host": v.TEXT, "binary": v.TEXT}

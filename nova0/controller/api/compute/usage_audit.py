@@ -9,10 +9,10 @@ from nova0.config import CONF
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.compute import usage_audit as usage
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.errors import BadRequest
-from nova0.controller.notifications import usage
 
 _FIELDS = {
     "period_beginning": object,

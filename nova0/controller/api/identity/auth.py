@@ -12,6 +12,7 @@ from nova0.controller.api.identity import domains, projects
 from nova0.controller.api.identity.listing import collection
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
+from nova0.controller.auth.tokens import Identity
 from nova0.controller.formats import validation as v
 from nova0.controller.formats.times import iso_micro_z
 from nova0.controller.identity import passwords
@@ -19,7 +20,6 @@ from nova0.controller.identity.attributes import format_expiry
 from nova0.controller.identity.login import METHODS, RECEIPT_S, TRUST, MoreProofNeeded
 from nova0.controller.identity.service import tokens as service
 from nova0.controller.identity.service.domains import find as find_domain
-from nova0.controller.identity.tokens import Identity
 
 _TEXT = {"type": "string", "minLength": 1, "maxLength": 4096}
 _ID_OR_NAME = {"id": v.LONG_TEXT, "name": v.LONG_TEXT}  # An empty value counts as not given.

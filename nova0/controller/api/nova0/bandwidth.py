@@ -6,8 +6,8 @@ from typing import Any
 
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.compute import instances
-from nova0.controller.notifications import usage
+from nova0.controller.compute import usage_audit as usage
+from nova0.controller.servers import instances
 
 _BANDWIDTH_RESPONSE = {"bandwidth": [{"port_id": object, "in_bytes": object, "out_bytes": object}]}
 

@@ -7,12 +7,12 @@ from typing import Any
 from nova0.controller.api.compute.server_actions import wait_for
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.compute import instances
 from nova0.controller.compute.operations.change_cdrom import CD_FIRST, DISK_FIRST
 from nova0.controller.compute.service import servers as service
 from nova0.controller.conductor.kinds import Awaited
 from nova0.controller.errors import ApiError, BadRequest, Conflict
 from nova0.controller.formats import validation as v
+from nova0.controller.servers import instances
 from nova0.objects.instance import Cdrom
 
 PATH = "/servers/<server_id>/cdrom"

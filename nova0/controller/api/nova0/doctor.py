@@ -8,8 +8,8 @@ import msgspec
 
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.compute.hosts import doctor
 from nova0.controller.formats import validation as v
-from nova0.controller.hosts import doctor
 
 
 @route(

@@ -13,8 +13,8 @@ from nova0.controller.api import authentication
 from nova0.controller.api.http import connections
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
-from nova0.controller.changes.batch import ADMINS, EVERYONE, KINDS, seen
-from nova0.controller.changes.feed import Source
+from nova0.controller.db.changes.batch import ADMINS, EVERYONE, KINDS, seen
+from nova0.controller.db.changes.feed import Source
 from nova0.controller.db.operation_tables import OutboxRow
 from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.errors import ApiError, BadRequest, Forbidden

@@ -11,6 +11,7 @@ from nova0.controller.api.compute.views.times import seconds_z
 from nova0.controller.api.http import bodies
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.conductor.workflow import Progress
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import BadRequest
 from nova0.controller.formats import validation as v
@@ -18,7 +19,6 @@ from nova0.controller.identity import class_list
 from nova0.controller.identity.class_list import QUOTAS, Student
 from nova0.controller.network.service import default_network
 from nova0.controller.workflows import service
-from nova0.controller.workflows.base import Progress
 
 _TARGET = v.obj({"project_id": v.NAME, "class": v.NAME})
 _STUDENT = {

@@ -12,10 +12,11 @@ from nova0.controller.api.resource import route
 from nova0.controller.cells import paths, routing, topology
 from nova0.controller.cells.parent import selection
 from nova0.controller.cells.tables import CellRow
-from nova0.controller.compute import boot_image, flavors
+from nova0.controller.compute import flavors
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import ApiError, BadRequest
 from nova0.controller.formats import validation as v
+from nova0.controller.image import boot_image
 from nova0.controller.scheduler import recording
 from nova0.controller.scheduler import request as scheduling
 from nova0.controller.scheduler.selection import Trace

@@ -6,8 +6,8 @@ from typing import Any
 
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.compute import instances
 from nova0.controller.formats import validation as v
+from nova0.controller.servers import instances
 
 
 @route("GET", "/servers/<server_id>/metrics", needs="reader", query={"live": v.BOOLEAN}, returns={"metrics": object})

@@ -11,8 +11,8 @@ from nova0 import websocket
 from nova0.controller import errors
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
+from nova0.controller.compute.service import tunnels as service
 from nova0.controller.errors import ApiError
-from nova0.controller.network.service import tunnels as service
 from nova0.controller.numbers import whole
 from nova0.relay import relay
 

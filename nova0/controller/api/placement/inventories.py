@@ -14,10 +14,10 @@ from nova0.controller.api.request import Answer, Request
 from nova0.controller.errors import ApiError
 from nova0.controller.formats import validation as v
 from nova0.controller.placement import providers
-from nova0.controller.placement.inventory import MOST_RATIO, Inventory
 from nova0.controller.placement.providers import Provider
 from nova0.controller.placement.service import inventories as service
 from nova0.controller.placement.service.providers import get as get_provider
+from nova0.controller.scheduler.hosts.inventory import MOST_RATIO, Inventory
 
 _FIELDS = dict.fromkeys(("total", "min_unit", "max_unit", "step_size"), AMOUNT) | {
     "reserved": AMOUNT | {"minimum": 0},

@@ -10,7 +10,7 @@ from nova0.controller.errors import BadRequest
 from nova0.controller.formats import validation as v
 from nova0.controller.numbers import whole
 from nova0.controller.placement.candidates import Condition, Group
-from nova0.controller.placement.inventory import MOST
+from nova0.controller.scheduler.hosts.inventory import MOST
 
 _UUID = re.compile(r"[0-9a-f]{8}(-?[0-9a-f]{4}){3}-?[0-9a-f]{12}", re.IGNORECASE | re.ASCII)
 VALUE = v.LONG_TEXT

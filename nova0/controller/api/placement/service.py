@@ -16,8 +16,8 @@ from nova0.controller.api.error_bodies import placement_shape
 from nova0.controller.api.microversion import Version
 from nova0.controller.api.resource import Route
 from nova0.controller.api.service import Routes, Service
+from nova0.controller.auth.tokens import Tokens
 from nova0.controller.errors import ApiError
-from nova0.controller.identity.tokens import Tokens
 from nova0.controller.services import Services
 
 MINIMUM = Version(1, 0)

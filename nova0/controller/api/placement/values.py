@@ -11,8 +11,8 @@ import msgspec
 from nova0.controller.api.request import Request
 from nova0.controller.errors import BadRequest
 from nova0.controller.formats import validation as v
-from nova0.controller.placement.inventory import MOST
 from nova0.controller.placement.providers import Provider
+from nova0.controller.scheduler.hosts.inventory import MOST
 
 T = TypeVar("T")
 

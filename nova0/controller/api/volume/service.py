@@ -11,8 +11,8 @@ from typing import Any
 from nova0.controller.api import microversion, resource
 from nova0.controller.api.microversion import Version
 from nova0.controller.api.service import Routes, Service
+from nova0.controller.auth.tokens import Tokens
 from nova0.controller.errors import ApiError
-from nova0.controller.identity.tokens import Tokens
 from nova0.controller.services import Services
 
 MINIMUM = Version(3, 0)

@@ -10,12 +10,12 @@ from typing import Any, NoReturn
 from nova0.controller.api.request import Request
 from nova0.controller.api.volume.service import route
 from nova0.controller.api.volume.views import time_of
+from nova0.controller.compute.hosts.compute_services import controller_host
 from nova0.controller.db.base_table import now
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.formats import validation as v
 from nova0.controller.hosts import zones
-from nova0.controller.hosts.compute_services import controller_host
 from nova0.controller.volume import types
 from nova0.controller.volume.scheduler import pool_selection, pools
 from nova0.controller.volume.scheduler.pools import PoolView

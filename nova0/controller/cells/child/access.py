@@ -13,6 +13,7 @@ from pathlib import Path
 import msgspec
 
 from nova0.config import CONF
+from nova0.controller.auth.tokens import PARENT_METHOD, Claims, Identity, TokenInvalid, is_parent
 from nova0.controller.caller import Caller, service_call, transactional
 from nova0.controller.cells import topology
 from nova0.controller.cells.parent.client import TOKEN_PREFIX, UPLINK
@@ -25,12 +26,10 @@ from nova0.controller.db.operation_tables import FactRow
 from nova0.controller.db.store import Store, steady_now
 from nova0.controller.errors import Conflict, Forbidden, NotFound
 from nova0.controller.identity.parent_copies import ensure_domain
-from nova0.controller.identity.tokens import Claims, Identity, TokenInvalid
 from nova0.objects.cell import MAX_DEPTH, Invitation, LinkRequest
 
 LOG = logging.getLogger(__name__)
 INVITATION_LIFETIME_S = 3600
-METHOD = "cell"  # This is the authentication method in the identity of a parent.
 INVITATION_FACT = "cell_invitation"
 _TOKEN = re.compile(r"([0-9a-f]{64})(?::([A-Za-z0-9._-]{1,128}):([A-Za-z0-9._-]{1,128}))?")
 # The parent cannot reach the Identity API or any other way to obtain a credential that would outlive its link.
@@ -118,10 +117,6 @@ def authenticate(store: Store, token: str, path: str) -> Identity:
     return store.read(lambda: _identity(*found.groups(), path=path))
 
 
-def is_parent(identity: Identity | None) -> bool:
-    return identity is not None and identity.claims.methods == [METHOD]
-
-
 def require_parent(caller: Caller) -> str:
     """Return the ID of the domain that holds the parent's projects. Raise Forbidden unless the caller is the parent."""
     if not is_parent(caller.identity) or not caller.who.user_domain[0]:
@@ -131,7 +126,7 @@ def require_parent(caller: Caller) -> str:
 
 def _identity(secret: str, project_id: str | None, user_id: str | None, *, path: str) -> Identity:
     parent = topology.parent()
-    claims = Claims(user_id="", methods=[METHOD], scope="", scope_id="", issued_at=0, expires_at=0, audit_ids=[])
+    claims = Claims(user_id="", methods=[PARENT_METHOD], scope="", scope_id="", issued_at=0, expires_at=0, audit_ids=[])
     if parent is None or not hmac.compare_digest(parent.secret_digest, _digest(secret)):
         raise TokenInvalid("the link was revoked")
     if project_id is None or user_id is None:

@@ -14,13 +14,13 @@ from nova0.controller.cells import digests, paths, routing, topology
 from nova0.controller.cells.child.access import require_parent
 from nova0.controller.cells.parent import lookup
 from nova0.controller.cells.tables import ParentRequestRow
-from nova0.controller.compute import instances
 from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.errors import NotFound
 from nova0.controller.hosts import privacy
 from nova0.controller.image import catalogue
+from nova0.controller.servers import instances
 from nova0.controller.services import Services
 from nova0.controller.volume.servers import mappings
 from nova0.objects.cell import (

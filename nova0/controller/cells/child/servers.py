@@ -14,7 +14,7 @@ from nova0.controller.cells.child.access import require_parent
 from nova0.controller.cells.parent import images, lookup
 from nova0.controller.cells.parent.client import UPLINK, Actor, Link
 from nova0.controller.cells.tables import ParentRequestRow
-from nova0.controller.compute import block_devices, create, instances, remote_servers, server_actions
+from nova0.controller.compute import create, remote_servers
 from nova0.controller.compute.create import Wanted
 from nova0.controller.compute.service import servers
 from nova0.controller.db.base_table import now
@@ -24,6 +24,7 @@ from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.errors import ApiError, BadRequest, Conflict, Gone
 from nova0.controller.image.service import image_data
 from nova0.controller.network.routing.candidates import Liveness
+from nova0.controller.servers import block_devices, instances, server_actions
 from nova0.objects.cell import HOLD_S, NewServer, ServerReport, Withdrawal, WithdrawalResult
 from nova0.objects.states import TaskState, VmState
 

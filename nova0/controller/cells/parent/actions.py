@@ -8,13 +8,14 @@ from typing import Any
 
 from nova0.controller.caller import Caller
 from nova0.controller.cells import paths
+from nova0.controller.cells.operations.cell_snapshot import CellSnapshot, SnapshotState
 from nova0.controller.cells.parent import copies, images, lookup
 from nova0.controller.cells.parent.client import Actor, CellUnreachable, Link
-from nova0.controller.compute import boot_image, create, remote_servers
-from nova0.controller.compute.operations.cell_snapshot import CellSnapshot, SnapshotState
+from nova0.controller.compute import create, remote_servers
 from nova0.controller.compute.operations.snapshot import Snapshot
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import ApiError, Conflict, Forbidden, Unimplemented
+from nova0.controller.image import boot_image
 
 IMAGE_TIMEOUT_S = 40.0  # Clients give up after a minute.
 

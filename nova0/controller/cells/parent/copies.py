@@ -14,9 +14,9 @@ from types import NoneType
 
 import msgspec
 
+from nova0.controller.auth import expiry
 from nova0.controller.cells.parent.client import UPLINK, CellRefusal, CellUnreachable, Link
 from nova0.controller.cells.tables import CellCopyRow, CellRow
-from nova0.controller.compute.expiry import times as expiry
 from nova0.controller.db.identity_tables import ProjectRow
 from nova0.controller.db.network_tables import AddressGroupRow, SecurityGroupRow, SecurityGroupRuleRow
 from nova0.controller.db.sql.connection import DATABASE

@@ -13,13 +13,15 @@ from msgspec.structs import replace
 
 from nova0.controller.cells import paths
 from nova0.controller.cells.tables import CellCopyRow, CellRow
-from nova0.controller.compute import boot_image, remote_servers, server_actions
+from nova0.controller.compute import remote_servers
 from nova0.controller.conductor import instance_actions, signals
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.identity_tables import ProjectRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.errors import BadRequest
+from nova0.controller.image import boot_image
+from nova0.controller.servers import server_actions
 from nova0.objects.cell import ServerReport
 from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef

@@ -11,6 +11,7 @@ from msgspec import field
 from msgspec.structs import replace
 
 from nova0.config import CONF
+from nova0.controller.auth.assignments import implied
 from nova0.controller.caller import Caller
 from nova0.controller.cells import paths, topology
 from nova0.controller.cells.parent import copies, images, mirror, operation, selection
@@ -29,7 +30,6 @@ from nova0.controller.conductor.operation import (
 )
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.identity.assignments import implied
 from nova0.controller.network import facade as networks
 from nova0.controller.network.routing.candidates import Liveness
 from nova0.controller.network.service import auto_allocated

@@ -13,12 +13,12 @@ from oslo_config import cfg
 
 from nova0.config import CONF, declare
 from nova0.controller.cells.parent import streams
-from nova0.controller.compute import driver_support, instances, preconditions
 from nova0.controller.compute.console import HostDoesNotAnswer
 from nova0.controller.compute.consoles import tokens
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import ApiError, BadRequest, Conflict, NotFound, Unimplemented
+from nova0.controller.servers import driver_support, instances, preconditions
 from nova0.controller.services import Services
 from nova0.mesh.errors import MeshError
 from nova0.objects.capabilities import Operation

@@ -12,14 +12,15 @@ from typing import Any
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
-from nova0.controller.compute import server_actions, timeouts
-from nova0.controller.compute.expiry import times
+from nova0.controller.auth import expiry as times
+from nova0.controller.compute import timeouts
 from nova0.controller.compute.operations import soft_delete
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.identity_tables import ProjectRow
 from nova0.controller.db.slow_clock import SlowClock
 from nova0.controller.db.store import Store
+from nova0.controller.servers import server_actions
 from nova0.objects.states import PowerState, VmState
 
 declare(

@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from nova0.controller.compute.operations.staged import StagedOperation, StagedState
 from nova0.controller.conductor.base import CallOptions
-from nova0.controller.conductor.kinds import Task, on_a_host
 from nova0.controller.conductor.operation import (
     UNDO_TIMEOUT_S,
     Done,
@@ -30,17 +29,14 @@ from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.hosts import deferred_calls
 from nova0.controller.network import facade as networks
 from nova0.controller.network import quotas, resources, sharing
-from nova0.controller.network.physical import needs
+from nova0.controller.scheduler import network_needs as needs
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import InstanceNotFound, NotSupported
 from nova0.objects.network.topology import Port
-from nova0.objects.states import VmState
 
 log = logging.getLogger(__name__)
 
 MAX_INTERFACES = 64
-HAS_A_GUEST = on_a_host(VmState.ACTIVE, VmState.PAUSED, VmState.STOPPED)
-ATTACH = Task(name="attach_interface", allowed=HAS_A_GUEST, state=None)
 
 
 class InterfaceState(StagedState):

@@ -16,10 +16,9 @@ from gevent.event import Event
 from msgspec import field
 
 from nova0.config import CONF
-from nova0.controller.compute import warm_pool
-from nova0.controller.conductor import start_permission
+from nova0.controller.compute import start_permission
+from nova0.controller.compute.instance_view import plan
 from nova0.controller.conductor.cancellation import supersede
-from nova0.controller.conductor.instance_view import plan
 from nova0.controller.conductor.kinds import Payload
 from nova0.controller.conductor.operation import (
     MOST_DETAILS,
@@ -47,6 +46,7 @@ from nova0.controller.network import facade as networks
 from nova0.controller.notifications import payloads
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.request import Request
+from nova0.controller.servers import instances
 from nova0.controller.volume import attachments
 from nova0.controller.volume.servers import life, mappings
 from nova0.mesh.errors import CallTimeout, MeshError
@@ -186,7 +186,7 @@ class Boot(ServerOperation[BootState]):
             return RetryAfter(seconds=retry.DATABASE_OUTAGE.pause_s, at_work=True)
         except MeshError as error:
             return self._elsewhere(row, error)
-        self.state.is_spare = warm_pool.is_spare(row)
+        self.state.is_spare = instances.is_spare(row)
         return Done(then=self._tell_networks, next="finish" if self.state.is_spare else None)
 
     def start(self) -> Done | RetryAfter:

@@ -9,7 +9,7 @@ import msgspec
 from msgspec import field
 from msgspec.structs import replace
 
-from nova0.controller.compute import boot_image, create
+from nova0.controller.compute import create
 from nova0.controller.compute.operations.staged import StagedOperation, StagedState
 from nova0.controller.conductor.kinds import Task, on_a_host
 from nova0.controller.conductor.operation import Done, raise_generation, set_instance
@@ -17,6 +17,7 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import BadRequest, Conflict
 from nova0.controller.hosts import deferred_calls
+from nova0.controller.image import boot_image
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Cdrom
 from nova0.objects.states import TaskState, VmState

@@ -6,6 +6,7 @@ from typing import Any
 
 from msgspec import field
 
+from nova0.controller.compute import migrations
 from nova0.controller.compute.operations.staged import StagedOperation, StagedState
 from nova0.controller.conductor.kinds import ServerAction, Task, on_a_host
 from nova0.controller.conductor.operation import Done, Failed
@@ -13,7 +14,8 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow, MigrationRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest
-from nova0.controller.hosts import deferred_calls, migrations
+from nova0.controller.hosts import deferred_calls
+from nova0.controller.servers import instances
 from nova0.objects.states import TaskState, VmState
 
 CONFIRM = Task(name="confirmResize", allowed=on_a_host(VmState.RESIZED), state=TaskState.RESIZE_CONFIRMING)
@@ -32,7 +34,7 @@ class ConfirmResize(StagedOperation[ConfirmState]):
 
     @classmethod
     def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
-        migration = migrations.unconfirmed(row.uuid)
+        migration = instances.unconfirmed_migration(row.uuid)
         if migration is None:
             raise BadRequest("Instance has not been resized.")
         migrations.set_status(migration.uuid, "confirming")

@@ -10,11 +10,9 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from nova0.controller.cells.parent import operation as cells
-from nova0.controller.compute import remote_servers
+from nova0.controller.compute import migrations, remote_servers, start_permission
 from nova0.controller.compute.consoles import tokens as console_tokens
 from nova0.controller.compute.operations.staged import close_exports
-from nova0.controller.compute.server_actions import system_context
-from nova0.controller.conductor import start_permission
 from nova0.controller.conductor.kinds import ANY, Rule, ServerAction, Task
 from nova0.controller.conductor.operation import (
     Commit,
@@ -31,11 +29,12 @@ from nova0.controller.conductor.operation import (
 from nova0.controller.conductor.state import State
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, ServerGroupRow, ShelvedFirmwareRow
-from nova0.controller.hosts import migrations, retry
+from nova0.controller.hosts import retry
 from nova0.controller.image import catalogue
 from nova0.controller.network import exposure, server_firewall
 from nova0.controller.network import facade as networks
 from nova0.controller.scheduler.hosts import claims
+from nova0.controller.servers.server_actions import system_context
 from nova0.controller.volume import attachments
 from nova0.controller.volume.servers import exports, life
 from nova0.mesh.errors import MeshError

@@ -5,21 +5,17 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller.compute.operations.attach_interface import (
-    HAS_A_GUEST,
     InterfaceState,
     detach,
     owe_attach,
     release,
 )
 from nova0.controller.compute.operations.staged import StagedOperation
-from nova0.controller.conductor.kinds import Task
 from nova0.controller.conductor.operation import Done
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import NotFound
 from nova0.controller.network import facade as networks
-
-DETACH = Task(name="detach_interface", allowed=HAS_A_GUEST, state=None)
 
 
 class DetachInterface(StagedOperation[InterfaceState]):

@@ -10,16 +10,15 @@ from typing import Any
 
 import msgspec
 
-from nova0.controller.compute import create
+from nova0.controller.compute import create, migrations, start_permission
 from nova0.controller.compute.operations.move import Move, MoveState
-from nova0.controller.conductor import start_permission
 from nova0.controller.conductor.kinds import ServerAction, Task, on_a_host
 from nova0.controller.conductor.operation import UNDO_TIMEOUT_S, Done, Failed, HostSilent, RetryAfter
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, MigrationRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, NotFound
-from nova0.controller.hosts import deferred_calls, migrations
+from nova0.controller.hosts import deferred_calls
 from nova0.controller.image import catalogue
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import NoValidHost

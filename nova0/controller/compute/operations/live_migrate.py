@@ -18,10 +18,10 @@ from msgspec import field
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
+from nova0.controller.compute import migrations, start_permission
+from nova0.controller.compute.instance_view import instance_of
 from nova0.controller.compute.operations.move import Move, MoveState
 from nova0.controller.compute.operations.staged import StagedOperation
-from nova0.controller.conductor import start_permission
-from nova0.controller.conductor.instance_view import instance_of
 from nova0.controller.conductor.kinds import ServerAction, Task, on_a_host
 from nova0.controller.conductor.operation import (
     Commit,
@@ -38,7 +38,7 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, MigrationRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, Forbidden
-from nova0.controller.hosts import deferred_calls, migrations, retry
+from nova0.controller.hosts import deferred_calls, retry
 from nova0.controller.network import facade as networks
 from nova0.controller.scheduler.hosts import claims, compatibility
 from nova0.mesh.errors import MeshError

@@ -8,6 +8,7 @@ import msgspec
 from msgspec import field
 from msgspec.structs import replace
 
+from nova0.controller.compute import migrations
 from nova0.controller.compute.operations.boot import CLAIM_TRIES
 from nova0.controller.compute.operations.replacement import Replacement, ReplacementState
 from nova0.controller.compute.operations.staged import TRANSFER_TIMEOUT_S, new_disk_id
@@ -15,7 +16,6 @@ from nova0.controller.conductor.operation import Done, Failed, HostSilent, Retry
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import ClaimRow, HostRow, InstanceRow
 from nova0.controller.errors import BadRequest, Conflict
-from nova0.controller.hosts import migrations
 from nova0.controller.image import catalogue
 from nova0.controller.network import facade as networks
 from nova0.controller.scheduler.hosts import claims

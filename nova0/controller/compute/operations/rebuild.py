@@ -10,16 +10,8 @@ import msgspec
 from msgspec import UNSET, UnsetType, field
 from msgspec.structs import replace
 
-from nova0.controller.compute import (
-    block_devices,
-    boot_image,
-    cpu_layout,
-    create,
-    devices,
-    driver_support,
-    server_actions,
-)
-from nova0.controller.compute.expiry import times as expiry
+from nova0.controller.auth import expiry
+from nova0.controller.compute import cpu_layout, create, devices
 from nova0.controller.compute.operations.boot import VOLUMES_LOOK_S
 from nova0.controller.compute.operations.replacement import Replacement, ReplacementState
 from nova0.controller.compute.operations.staged import new_disk_id
@@ -29,8 +21,10 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.errors import BadRequest
 from nova0.controller.hosts import deferred_calls
+from nova0.controller.image import boot_image
 from nova0.controller.network import facade as networks
 from nova0.controller.quota import check as quota
+from nova0.controller.servers import block_devices, driver_support, server_actions
 from nova0.controller.volume import attachments, volumes, work
 from nova0.controller.volume.servers import exports, life, mappings
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow

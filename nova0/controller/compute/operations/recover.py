@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
+from nova0.controller.compute.hosts import kept_copies
 from nova0.controller.compute.operations.move import Move, MoveState
 from nova0.controller.compute.operations.staged import TRANSFER_TIMEOUT_S, new_disk_id
 from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter
+from nova0.controller.data_files import staging
 from nova0.controller.db.compute_tables import InstanceRow, ShelvedFirmwareRow
-from nova0.controller.recovery import kept_copies, staging
 from nova0.mesh.errors import FileIncomplete
 from nova0.mesh.streams.files import Files
 from nova0.objects.backup import ROOT_DEVICE

@@ -11,12 +11,12 @@ from typing import Any, TypeVar
 import msgspec
 from msgspec import field
 
-from nova0.controller.compute import server_actions
+from nova0.controller.compute.instance_view import plan
 from nova0.controller.compute.operations.staged import StagedOperation, StagedState
-from nova0.controller.conductor.instance_view import plan
 from nova0.controller.conductor.operation import Commit, Done, message_of, record_fault, set_instance
 from nova0.controller.db.compute_tables import InstanceRow, spec_columns
 from nova0.controller.scheduler.request import Request
+from nova0.controller.servers import server_actions
 from nova0.objects.devices import FirmwareState
 from nova0.objects.fields import STRIDE
 from nova0.objects.image import ImageRef

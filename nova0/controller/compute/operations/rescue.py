@@ -6,13 +6,15 @@ from typing import Any
 
 import msgspec
 
-from nova0.controller.compute import block_devices, boot_image, create, devices, driver_support
+from nova0.controller.compute import create, devices
 from nova0.controller.compute.operations.replacement import Replacement, ReplacementState
 from nova0.controller.compute.operations.staged import new_disk_id
 from nova0.controller.conductor.kinds import Payload, ServerAction, Task, on_a_host
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import BadRequest
+from nova0.controller.image import boot_image
+from nova0.controller.servers import block_devices, driver_support
 from nova0.objects.states import TaskState, VmState
 
 RESCUE = Task(

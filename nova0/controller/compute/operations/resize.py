@@ -14,7 +14,7 @@ from msgspec import field
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
-from nova0.controller.compute import cpu_layout, create, devices
+from nova0.controller.compute import cpu_layout, create, devices, migrations
 from nova0.controller.compute.operations.move import Move, MoveState
 from nova0.controller.compute.operations.staged import TRANSFER_TIMEOUT_S
 from nova0.controller.conductor.kinds import ServerAction, Task, on_a_host
@@ -23,7 +23,7 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest
-from nova0.controller.hosts import deferred_calls, migrations
+from nova0.controller.hosts import deferred_calls
 from nova0.controller.volume.servers import blank_disks
 from nova0.mesh.errors import FileIncomplete
 from nova0.objects.flavor import Flavor

@@ -8,8 +8,8 @@ from nova0.controller.compute.operations.replacement import Replacement, Replace
 from nova0.controller.conductor.kinds import Rule, ServerAction, Task
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.hosts import migrations
 from nova0.controller.quota import check as quota
+from nova0.controller.servers import instances
 from nova0.objects.states import TaskState, VmState
 
 RESTORE = Task(name="restore", allowed=Rule(vm_states=frozenset({VmState.SOFT_DELETED})), state=TaskState.RESTORING)
@@ -23,4 +23,8 @@ class Restore(Replacement[ReplacementState]):
     @classmethod
     def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
         quota.more(row.project_id, row.user_id, {"instances": 1, "cores": row.vcpus, "ram": row.memory_mb})
-        return {} if migrations.unconfirmed(row.uuid) else {"runs": not (row.shelved_image_id or row.spec.shelved)}
+        return (
+            {}
+            if instances.unconfirmed_migration(row.uuid)
+            else {"runs": not (row.shelved_image_id or row.spec.shelved)}
+        )

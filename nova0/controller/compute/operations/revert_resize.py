@@ -6,16 +6,17 @@ from typing import Any
 
 import msgspec
 
+from nova0.controller.compute import migrations, start_permission
 from nova0.controller.compute.operations.move import Move, MoveState
-from nova0.controller.conductor import start_permission
 from nova0.controller.conductor.kinds import ServerAction, Task, on_a_host
 from nova0.controller.conductor.operation import Done, set_instance
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import ClaimRow, HostRow, InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, Conflict
-from nova0.controller.hosts import deferred_calls, migrations
+from nova0.controller.hosts import deferred_calls
 from nova0.controller.scheduler.hosts import claims
+from nova0.controller.servers import instances
 from nova0.objects.states import TaskState, VmState
 
 REVERT = Task(name="revertResize", allowed=on_a_host(VmState.RESIZED), state=TaskState.RESIZE_REVERTING)
@@ -32,7 +33,7 @@ class RevertResize(Move[MoveState]):
 
     @classmethod
     def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
-        migration = migrations.unconfirmed(row.uuid)
+        migration = instances.unconfirmed_migration(row.uuid)
         if migration is None:
             raise BadRequest("Instance has not been resized.")
         if not ClaimRow.get_or_none(instance_uuid=row.uuid, purpose=claims.MOVE):

@@ -9,7 +9,6 @@ from msgspec.structs import replace
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
-from nova0.controller.compute import server_actions
 from nova0.controller.compute.operations.snapshot import Snapshot
 from nova0.controller.conductor.kinds import Kind, Payload, ServerAction, Task, on_a_host
 from nova0.controller.conductor.operation import Done, set_instance
@@ -18,6 +17,7 @@ from nova0.controller.db.compute_tables import InstanceRow, ShelvedFirmwareRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import Conflict
 from nova0.controller.image import catalogue
+from nova0.controller.servers import server_actions
 from nova0.objects.states import TaskState, VmState
 
 declare(

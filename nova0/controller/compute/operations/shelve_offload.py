@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from typing import Any
 
+from nova0.controller.compute import migrations, start_permission
 from nova0.controller.compute.operations.staged import StagedOperation, StagedState
-from nova0.controller.conductor import instance_actions, start_permission
+from nova0.controller.conductor import instance_actions
 from nova0.controller.conductor.kinds import ServerAction, Task, on_a_host
 from nova0.controller.conductor.operation import Done, set_instance
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import Conflict
-from nova0.controller.hosts import deferred_calls, migrations
+from nova0.controller.hosts import deferred_calls
 from nova0.controller.image import catalogue
 from nova0.controller.network import facade as networks
 from nova0.controller.scheduler.hosts import claims

@@ -10,9 +10,7 @@ from typing import Any, ClassVar
 
 from msgspec import field
 
-from nova0.controller.compute import block_devices, server_actions
 from nova0.controller.compute.operations.boot import VOLUMES_LOOK_S
-from nova0.controller.compute.operations.image_upload import ImageUpload
 from nova0.controller.compute.operations.staged import StagedOperation, StagedState, new_disk_id
 from nova0.controller.conductor.kinds import Payload, ServerAction, Task, on_a_host
 from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter, raise_generation, set_instance
@@ -23,8 +21,10 @@ from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, Forbidden
 from nova0.controller.hosts import deferred_calls
 from nova0.controller.image import catalogue, fields, storage
+from nova0.controller.image.operations.image_upload import ImageUpload
 from nova0.controller.quota import check as quota
 from nova0.controller.quota import images as image_quota
+from nova0.controller.servers import block_devices, server_actions
 from nova0.controller.volume.servers import snapshot_images
 from nova0.mesh.errors import FileIncomplete
 from nova0.objects.states import TaskState, VmState

@@ -5,7 +5,6 @@ from __future__ import annotations
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
-from nova0.controller.compute import instances, server_actions
 from nova0.controller.compute.operations.staged import StagedOperation, StagedState
 from nova0.controller.compute.operations.stop import SHUTDOWN_TIMEOUT_S
 from nova0.controller.conductor.kinds import ANY, Rule, Task
@@ -13,6 +12,7 @@ from nova0.controller.conductor.operation import Done, set_instance
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.hosts import deferred_calls
+from nova0.controller.servers import instances, server_actions
 from nova0.objects.states import PowerState, TaskState, VmState
 
 declare(

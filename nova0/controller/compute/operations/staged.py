@@ -9,9 +9,8 @@ from typing import ClassVar, TypeVar
 
 from msgspec import field
 
-from nova0.controller.compute import server_actions
+from nova0.controller.compute.hosts import reports
 from nova0.controller.compute.operations.stop import SHUTDOWN_TIMEOUT_S
-from nova0.controller.conductor import reports
 from nova0.controller.conductor.base import retry_step
 from nova0.controller.conductor.operation import (
     UNDO_TIMEOUT_S,
@@ -29,8 +28,9 @@ from nova0.controller.conductor.operation import (
 from nova0.controller.conductor.state import State
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import ApiError
-from nova0.controller.hosts import deferred_calls, migrations, retry
+from nova0.controller.hosts import deferred_calls, retry
 from nova0.controller.network import facade as networks
+from nova0.controller.servers import instances, server_actions
 from nova0.controller.volume.servers import exports
 from nova0.mesh.errors import MeshError
 from nova0.mesh.streams.files import FileOffer
@@ -92,7 +92,7 @@ class StagedOperation(ServerOperation[StagedStateT]):
 
         def found() -> tuple[str | None, bool, list[str]]:
             row = InstanceRow.known("uuid", self.uuid)
-            migration = migrations.unconfirmed(self.uuid)
+            migration = instances.unconfirmed_migration(self.uuid)
             ran = (migration.old_vm_state if migration else row.vm_state) in (VmState.ACTIVE, VmState.RESCUED)
             return row.host, ran, networks.affected_networks(self.uuid)
 

@@ -13,7 +13,7 @@ from msgspec import field
 from nova0.controller.compute.operations import staged
 from nova0.controller.compute.operations.attach_volume import AttachmentState, ChangeVolume
 from nova0.controller.conductor.base import retry_step
-from nova0.controller.conductor.kinds import Payload, Task, on_a_host
+from nova0.controller.conductor.kinds import Payload
 from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter, raise_generation
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
@@ -25,18 +25,11 @@ from nova0.controller.volume.migration import targets
 from nova0.controller.volume.servers import exports, mappings
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
 from nova0.objects.errors import ControllerUnavailable
-from nova0.objects.states import VmState
 from nova0.objects.volume import Mirror
 from nova0.rpcapi.compute import ComputeAPI
 
 A = TypeVar("A")
 R = TypeVar("R")
-SWAP = Task(
-    name="swap_volume",
-    allowed=on_a_host(VmState.ACTIVE, VmState.PAUSED, VmState.RESIZED),
-    state=None,
-    service_version=mappings.SERVICE_VERSION,
-)
 LOOK_S = 0.5  # how far the mirror is
 _INHERITED = ("device", "bus", "boot_index", "tag", "delete_on_termination")
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from nova0.controller.caller import Caller, service_call, transactional
-from nova0.controller.compute import instances
 from nova0.controller.db.compute_tables import BackupPlanRow
 from nova0.controller.errors import BadRequest, Conflict, Forbidden, NotFound
+from nova0.controller.servers import instances
 from nova0.controller.volume import volumes
 
 MAX_PLANS = 100

@@ -5,10 +5,10 @@ from __future__ import annotations
 import dataclasses
 
 from nova0.controller.caller import Caller, service_call
-from nova0.controller.compute import instances, server_actions
-from nova0.controller.compute.operations.detach_interface import DETACH
 from nova0.controller.errors import BadRequest, Conflict
 from nova0.controller.network import facade as networks
+from nova0.controller.servers import instances, server_actions
+from nova0.controller.servers.tasks import DETACH
 
 _POWER = {"POWER_ON": "os-start", "POWER_OFF": "os-stop"}
 

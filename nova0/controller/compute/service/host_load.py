@@ -8,12 +8,12 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from nova0.controller.caller import Caller, service_call
-from nova0.controller.compute.driver_support import has_pci_devices
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.errors import ApiError
 from nova0.controller.hosts import balancing, host_records
 from nova0.controller.placement import providers
 from nova0.controller.scheduler.request import Request
+from nova0.controller.servers.driver_support import has_pci_devices
 from nova0.controller.volume.tables import VolumeRow
 from nova0.objects.diagnostics import HostLoad
 from nova0.objects.errors import NotSupported, NoValidHost

@@ -5,9 +5,10 @@ from __future__ import annotations
 import logging
 
 from nova0.controller.caller import Caller, service_call, transactional
+from nova0.controller.compute.hosts import compute_services
+from nova0.controller.compute.hosts.compute_services import Service
 from nova0.controller.errors import Conflict, Unimplemented
-from nova0.controller.hosts import compute_services, host_records, zones
-from nova0.controller.hosts.compute_services import Service
+from nova0.controller.hosts import host_records, zones
 from nova0.mesh.errors import MeshError
 
 LOG = logging.getLogger(__name__)

@@ -7,8 +7,8 @@ from typing import Any, Literal
 from msgspec import UNSET, UnsetType
 
 from nova0.controller.caller import Caller, service_call
-from nova0.controller.compute import console, instances, security_groups, server_actions
-from nova0.controller.compute.operations import cell_move
+from nova0.controller.cells.operations import cell_move
+from nova0.controller.compute import console, security_groups
 from nova0.controller.compute.operations.evacuate import EvacuateOptions
 from nova0.controller.compute.operations.live_migrate import LiveMigrateOptions
 from nova0.controller.compute.operations.rebuild import RebuildOptions
@@ -19,6 +19,7 @@ from nova0.controller.conductor import kinds
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import ApiError
 from nova0.controller.network import facade as networks
+from nova0.controller.servers import instances, server_actions
 from nova0.objects.states import VmState
 
 _ACTION = "compute POST /servers/{id}/action"

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from nova0.controller.caller import Caller, service_call
-from nova0.controller.compute import instances, server_actions
 from nova0.controller.errors import NotFound
 from nova0.controller.quota import check
+from nova0.controller.servers import instances, server_actions
 
 
 @service_call("compute POST /servers/{id}/metadata", needs="member", resource="server")

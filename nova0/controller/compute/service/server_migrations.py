@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from nova0.controller.caller import Caller, service_call, transactional
-from nova0.controller.compute import instances, preconditions, server_actions
+from nova0.controller.compute import migrations
 from nova0.controller.compute.operations.live_migrate import LiveMigrate
 from nova0.controller.conductor import cancellation, instance_actions
 from nova0.controller.conductor.kinds import Rule
 from nova0.controller.db.compute_tables import MigrationRow
 from nova0.controller.errors import BadRequest, Conflict, NotFound
-from nova0.controller.hosts import migrations
 from nova0.controller.numbers import whole
+from nova0.controller.servers import instances, preconditions, server_actions
 from nova0.objects.states import MigrationWish, TaskState, VmState
 
 _MIGRATING = frozenset({TaskState.MIGRATING})

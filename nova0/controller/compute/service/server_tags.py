@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from nova0.controller.caller import Caller, service_call, transactional
-from nova0.controller.compute import instances
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import BadRequest, NotFound
+from nova0.controller.servers import instances
 
 MAX_TAGS = 50
 

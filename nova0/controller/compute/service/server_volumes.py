@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from nova0.controller.caller import Caller, service_call, transactional
-from nova0.controller.compute import instances, preconditions, server_actions
 from nova0.controller.compute.operations.attach_volume import ATTACH
 from nova0.controller.compute.operations.detach_volume import DETACH
-from nova0.controller.compute.operations.swap_volume import SWAP
 from nova0.controller.errors import Conflict, Forbidden
+from nova0.controller.servers import instances, preconditions, server_actions
 from nova0.controller.volume import volumes
+from nova0.controller.volume.migration.swap_task import SWAP
 from nova0.controller.volume.servers import mappings
 from nova0.controller.volume.tables import VolumeAttachmentRow
 from nova0.objects.states import VmState

@@ -11,7 +11,6 @@ from nova0.controller.caller import Caller, service_call, transactional
 from nova0.controller.cells import routing
 from nova0.controller.cells.parent import lookup
 from nova0.controller.compute import create as creation
-from nova0.controller.compute import instances, preconditions, server_actions
 from nova0.controller.compute.create import Wanted, canonical
 from nova0.controller.compute.operations import soft_delete
 from nova0.controller.compute.operations.change_cdrom import CHANGE
@@ -19,10 +18,10 @@ from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow, spec_columns
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, Conflict, Forbidden
-from nova0.controller.hosts import migrations
 from nova0.controller.network import facade as networks
 from nova0.controller.network.routing.candidates import Liveness
 from nova0.controller.network.service import auto_allocated
+from nova0.controller.servers import instances, preconditions, server_actions
 
 MAX_SERVERS = 250  # One request creates all of its servers in one transaction.
 MAX_ITEMS = 5000  # This limits the tags and metadata items of all servers of one request, because each is a row.
@@ -189,7 +188,7 @@ def _check_pin(row: InstanceRow, zone: str) -> None:
         raise Conflict(
             f"pinned_availability_zone: instance {row.uuid} is {where}: it can be pinned only to its current zone."
         )
-    if row.task_state is not None or migrations.unconfirmed(row.uuid):
+    if row.task_state is not None or instances.unconfirmed_migration(row.uuid):
         raise Conflict(
             f"pinned_availability_zone: instance {row.uuid} may be migrating. Retry when its operation has finished."
         )

@@ -12,7 +12,6 @@ from itertools import chain
 import gevent
 
 from nova0.controller.caller import Caller
-from nova0.controller.compute import block_devices
 from nova0.controller.compute.operations.snapshot import Snapshot
 from nova0.controller.compute.service import server_actions
 from nova0.controller.db.compute_tables import InstanceRow
@@ -27,6 +26,7 @@ from nova0.controller.errors import ApiError, AwsError
 from nova0.controller.image.service import image_data
 from nova0.controller.image.service import images as service
 from nova0.controller.s3 import objects
+from nova0.controller.servers import block_devices
 from nova0.controller.volume import attachments
 from nova0.controller.volume.servers import mappings as server_mappings
 from nova0.controller.volume.tables import VolumeRow

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from nova0.controller.compute import create, preconditions
+from nova0.controller.compute import create
 from nova0.controller.compute.service import server_actions, server_volumes, servers
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import PortRow
@@ -17,6 +17,7 @@ from nova0.controller.ec2.kinds import INSTANCE
 from nova0.controller.ec2.registry import action
 from nova0.controller.errors import AwsError
 from nova0.controller.network import server_ports
+from nova0.controller.servers import preconditions
 from nova0.controller.volume import attachments
 
 MAX_USER_DATA_BYTES = 16 << 10

@@ -8,7 +8,6 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from nova0.controller.caller import Caller
-from nova0.controller.compute import instances
 from nova0.controller.compute.service import server_actions, servers
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
@@ -22,6 +21,7 @@ from nova0.controller.ec2.registry import action
 from nova0.controller.errors import AwsError
 from nova0.controller.formats.times import timestamp
 from nova0.controller.hosts import privacy
+from nova0.controller.servers import instances
 from nova0.controller.volume.tables import VolumeAttachmentRow
 from nova0.objects.states import PowerState, TaskState, VmState
 

@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from nova0.controller.compute import block_devices, create
-from nova0.controller.compute.block_devices import Device
+from nova0.controller.compute import create
 from nova0.controller.compute.service import servers
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.network_tables import PortRow, SubnetRow
@@ -31,6 +30,8 @@ from nova0.controller.network import addresses, allocation, server_ports
 from nova0.controller.network.routing import router_ports
 from nova0.controller.network.service import ports
 from nova0.controller.network.service.port_specs import PortChanges
+from nova0.controller.servers import block_devices
+from nova0.controller.servers.block_devices import Device
 
 MAX_INTERFACES = 16
 _MEMBERS = {

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from nova0.controller.compute import block_devices
-from nova0.controller.compute.block_devices import Device
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.ec2 import image_mappings, instance_types
@@ -14,6 +12,8 @@ from nova0.controller.ec2.account import Account, Item
 from nova0.controller.ec2.actions import images, tags, volumes
 from nova0.controller.ec2.image_mappings import ROOT_DEVICE, bad_mapping
 from nova0.controller.ec2.kinds import SNAPSHOT, VOLUME
+from nova0.controller.servers import block_devices
+from nova0.controller.servers.block_devices import Device
 from nova0.controller.volume import attachments
 
 

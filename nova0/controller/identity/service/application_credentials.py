@@ -10,10 +10,10 @@ from typing import Any
 from msgspec import UNSET, Struct, UnsetType
 
 from nova0.controller import errors
+from nova0.controller.auth.assignments import chosen
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.identity_tables import AccessRuleRow, ApplicationCredentialRow
 from nova0.controller.identity import access, attributes, passwords
-from nova0.controller.identity.assignments import chosen
 from nova0.controller.identity.attributes import or_default
 from nova0.controller.identity.rows import check_user_limit, commit, not_found, save_unique
 

@@ -9,9 +9,10 @@ from typing import Any
 from msgspec import UNSET, UnsetType
 
 from nova0.controller import errors
+from nova0.controller.auth import assignments
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.identity_tables import CatalogServiceRow, EndpointRow, RegionRow
-from nova0.controller.identity import assignments, attributes
+from nova0.controller.identity import attributes
 from nova0.controller.identity import catalog as service_catalog
 from nova0.controller.identity.attributes import Attributes
 from nova0.controller.identity.rows import commit, duplicate, not_found, save_unique

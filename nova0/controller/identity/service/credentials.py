@@ -13,13 +13,13 @@ from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
 from nova0.controller import errors
+from nova0.controller.auth.tokens import Identity, TokenInvalid, mark_of
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.identity_tables import CredentialRow, UserRow
 from nova0.controller.identity import access, attributes, credentials, login, signatures
 from nova0.controller.identity.attributes import Attributes
 from nova0.controller.identity.rows import check_user_limit, commit, not_found, save_unique
 from nova0.controller.identity.service import projects, users
-from nova0.controller.identity.tokens import Identity, TokenInvalid, mark_of
 
 MAX_PER_USER = 64
 

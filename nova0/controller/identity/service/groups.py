@@ -8,9 +8,10 @@ from typing import Any
 from msgspec import UNSET, UnsetType
 
 from nova0.controller import errors
+from nova0.controller.auth import assignments
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.identity_tables import GroupRow, MembershipRow, UserRow
-from nova0.controller.identity import access, assignments, attributes, removal
+from nova0.controller.identity import access, attributes, removal
 from nova0.controller.identity.attributes import Attributes, or_default
 from nova0.controller.identity.rows import commit, save_unique
 from nova0.controller.identity.service import domains

@@ -7,9 +7,10 @@ import uuid
 from msgspec import UNSET, Struct, UnsetType
 
 from nova0.controller import errors
+from nova0.controller.auth import assignments
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.identity_tables import DomainRow, LimitRow, ProjectRow
-from nova0.controller.identity import access, assignments
+from nova0.controller.identity import access
 from nova0.controller.identity.attributes import or_default
 from nova0.controller.identity.rows import commit, not_found, save_unique
 from nova0.controller.identity.service import catalog

@@ -12,11 +12,12 @@ from msgspec import UNSET, Struct, UnsetType
 from msgspec.structs import replace
 
 from nova0.controller import errors
+from nova0.controller.auth import assignments
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.identity_tables import DomainRow, ProjectRow
 from nova0.controller.formats import validation as v
-from nova0.controller.identity import access, assignments, attributes
+from nova0.controller.identity import access, attributes
 from nova0.controller.identity.attributes import or_default
 from nova0.controller.identity.rows import commit, get_row, not_found, save_unique
 from nova0.controller.identity.service import domains

@@ -10,10 +10,11 @@ from typing import Any, NamedTuple
 from msgspec import Struct
 
 from nova0.controller import errors
+from nova0.controller.auth import assignments
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.identity_tables import AssignmentRow, ProjectRow, RoleRow
 from nova0.controller.db.sql.pages import all_of
-from nova0.controller.identity import access, assignments
+from nova0.controller.identity import access
 from nova0.controller.identity.service import grants
 
 MAX_STEPS = 100_000  # Group members times projects times roles can give millions of effective assignments.

@@ -8,10 +8,10 @@ from typing import Any
 from msgspec import UNSET, UnsetType
 
 from nova0.controller import errors
+from nova0.controller.auth.assignments import Roles, reached
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.identity_tables import ImplicationRow, RoleRow
 from nova0.controller.identity import access, attributes, removal
-from nova0.controller.identity.assignments import Roles, reached
 from nova0.controller.identity.attributes import AttributesWithOptions, or_default
 from nova0.controller.identity.bootstrap import ROLES
 from nova0.controller.identity.rows import commit, get_row, not_found, save_unique

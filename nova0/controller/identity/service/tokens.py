@@ -6,11 +6,12 @@ import logging
 from typing import Any
 
 from nova0.controller import errors
+from nova0.controller.auth.assignments import targets
+from nova0.controller.auth.tokens import AccountExpired, Identity, TokenInvalid
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.identity_tables import DomainRow, ProjectRow
 from nova0.controller.identity import access
 from nova0.controller.identity import catalog as service_catalog
-from nova0.controller.identity.assignments import targets
 from nova0.controller.identity.credentials import Vault
 from nova0.controller.identity.login import (
     Judge,
@@ -19,7 +20,6 @@ from nova0.controller.identity.login import (
     PasswordExpired,
 )
 from nova0.controller.identity.service import domains, projects
-from nova0.controller.identity.tokens import AccountExpired, Identity, TokenInvalid
 
 LOG = logging.getLogger(__name__)
 

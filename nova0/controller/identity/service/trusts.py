@@ -7,9 +7,10 @@ import uuid
 from typing import NamedTuple
 
 from nova0.controller import errors
+from nova0.controller.auth import assignments
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.identity_tables import ProjectRow, RoleRow, TrustRow
-from nova0.controller.identity import access, assignments, attributes
+from nova0.controller.identity import access, attributes
 from nova0.controller.identity.attributes import Attributes
 from nova0.controller.identity.rows import check_user_limit, commit, not_found
 from nova0.controller.identity.service import users

@@ -8,13 +8,13 @@ from typing import Any
 from msgspec import UNSET, UnsetType
 
 from nova0.controller import errors
+from nova0.controller.auth.tokens import void_all
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.identity_tables import ProjectRow, UserRow
 from nova0.controller.identity import access, attributes, login, passwords, removal
 from nova0.controller.identity.attributes import AttributesWithOptions, or_default
 from nova0.controller.identity.rows import commit, get_row, save_unique
 from nova0.controller.identity.service import domains, projects, tokens
-from nova0.controller.identity.tokens import void_all
 
 
 class UserAttributes(AttributesWithOptions, kw_only=True):

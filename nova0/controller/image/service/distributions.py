@@ -12,8 +12,8 @@ from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import ApiError, BadRequest, Conflict, Forbidden
 from nova0.controller.hosts import host_records
 from nova0.controller.image import catalogue, distributions, download, imports
+from nova0.controller.image.operations.import_image import ImportImage
 from nova0.controller.image.service import images, stores
-from nova0.controller.workflows.import_image import ImportImage
 from nova0.objects.architecture import X86_64
 
 LOOKUP_TIMEOUT_S = 30.0

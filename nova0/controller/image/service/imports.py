@@ -11,10 +11,10 @@ from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.image_tables import ImageRow, ImageTaskRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.image import access, download, imports
+from nova0.controller.image.operations.import_image import ImportImage
 from nova0.controller.image.service import stores
 from nova0.controller.image.stores import enabled
 from nova0.controller.image.stores.http import HttpStore
-from nova0.controller.workflows.import_image import ImportImage
 
 _REMEDIES = {
     "web-download": " To enable it, the operator must set download_hosts.",

@@ -6,11 +6,10 @@ from collections.abc import Callable
 from typing import Any
 
 from nova0.controller.caller import Caller, service_call
-from nova0.controller.compute import boot_image
 from nova0.controller.db.base_table import now
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.errors import BadRequest, NotFound
-from nova0.controller.image import access, fields
+from nova0.controller.image import access, boot_image, fields
 from nova0.controller.quota import check
 from nova0.controller.quota import images as image_quota
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from ipaddress import ip_network
 
 from nova0.controller import errors
-from nova0.controller.compute import preconditions
 from nova0.controller.db.network_tables import PortRow, SubnetRow
 from nova0.controller.network import addresses, allocation
 from nova0.controller.network.routing import router_ports
+from nova0.controller.servers import preconditions
 
 SERVICE_VERSION = 5  # Hosts route IPv6 to external networks from this version on.
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from peewee import BooleanField, CharField, CompositeKey, FloatField, IntegerField, TextField
 
-from nova0.controller.changes.publication import Publication
 from nova0.controller.db.base_table import JsonField, Table, new_id, now
+from nova0.controller.db.changes.publication import Publication
 from nova0.controller.db.sql.joined import JoinedField
 
 

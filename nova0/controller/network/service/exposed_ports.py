@@ -8,7 +8,6 @@ from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from nova0.controller.caller import Caller, service_call
-from nova0.controller.compute import instances
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.db.network_tables import NetworkRow, PortRow
 from nova0.controller.errors import ApiError, BadRequest, Conflict, Forbidden, NotFound
@@ -19,6 +18,7 @@ from nova0.controller.network.exposure import ExposedPortRow
 from nova0.controller.network.service.host_updates import notify_hosts
 from nova0.controller.network.trace import rules
 from nova0.controller.network.trace.model import StoreModel
+from nova0.controller.servers import instances
 from nova0.objects.network.topology import METADATA, PROTOCOLS, FixedIpv4, Port
 
 MAX_ATTEMPTS = 10  # Other programs on the host may use ports that are free in the database.

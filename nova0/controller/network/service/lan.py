@@ -6,9 +6,6 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import NamedTuple
 
 from nova0.controller.caller import Caller, service_call
-from nova0.controller.compute import instances, preconditions, server_actions
-from nova0.controller.compute.operations.attach_interface import ATTACH
-from nova0.controller.compute.operations.detach_interface import DETACH
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
 from nova0.controller.errors import BadRequest, Conflict, NotFound
@@ -19,6 +16,8 @@ from nova0.controller.network.routing.candidates import Liveness
 from nova0.controller.network.routing.tables import FloatingIpRow, InterfaceRow, RouterRow
 from nova0.controller.network.service import networks, routers, subnets
 from nova0.controller.network.service.host_updates import notify_hosts
+from nova0.controller.servers import instances, preconditions, server_actions
+from nova0.controller.servers.tasks import ATTACH, DETACH
 from nova0.objects.states import VmState
 
 RULE_PURPOSE = "Allow the LAN"

@@ -5,13 +5,13 @@ from __future__ import annotations
 from ipaddress import ip_address
 
 from nova0.controller.caller import Caller, service_call
-from nova0.controller.compute import instances
 from nova0.controller.errors import BadRequest, Conflict
 from nova0.controller.network import bindings
 from nova0.controller.network import facade as networks
 from nova0.controller.network.trace import walk
 from nova0.controller.network.trace.model import StoreModel
 from nova0.controller.network.trace.rules import Packet, within
+from nova0.controller.servers import instances
 from nova0.objects.fields import one_machines
 from nova0.objects.network.topology import METADATA6, WITH_PORTS, Port, Rule, protocol_of
 

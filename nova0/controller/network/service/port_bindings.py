@@ -7,14 +7,13 @@ from typing import NamedTuple
 
 from nova0.controller import errors
 from nova0.controller.caller import Caller, service_call
-from nova0.controller.compute import server_actions
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.db.network_tables import PortBindingRow, PortRow
-from nova0.controller.hosts import migrations
 from nova0.controller.network import bindings, revision
-from nova0.controller.network.physical import needs
 from nova0.controller.network.service import access
 from nova0.controller.network.service.host_updates import notify_hosts
+from nova0.controller.scheduler import network_needs as needs
+from nova0.controller.servers import instances, server_actions
 
 
 class Binding(NamedTuple):
@@ -99,7 +98,7 @@ def _idle_server(caller: Caller, id: str) -> InstanceRow:
     server = InstanceRow.one("uuid", port.device_id) if port.device_owner.startswith("compute:") else None
     if server is None:
         raise errors.BadRequest(f"Bad port request: Invalid port {id}. Only server ports have bindings.")
-    if not server.host or server_actions.unfinished(server.uuid) or migrations.unconfirmed(server.uuid):
+    if not server.host or server_actions.unfinished(server.uuid) or instances.unconfirmed_migration(server.uuid):
         message = (
             f"Port {id} belongs to server {server.uuid}, which is busy or is not on exactly one host. Retry later."
         )

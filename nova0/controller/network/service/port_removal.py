@@ -8,8 +8,6 @@ import gevent
 
 from nova0.controller import errors
 from nova0.controller.caller import Caller, service_call
-from nova0.controller.compute import server_actions
-from nova0.controller.compute.operations.detach_interface import DETACH
 from nova0.controller.db.network_tables import PortRow
 from nova0.controller.network import addresses, revision, sharing
 from nova0.controller.network.routing import floating, router_ports
@@ -17,6 +15,8 @@ from nova0.controller.network.service import access
 from nova0.controller.network.service.arguments import Precondition, unconditional
 from nova0.controller.network.service.host_updates import notify_hosts
 from nova0.controller.network.wireguard import vpns
+from nova0.controller.servers import server_actions
+from nova0.controller.servers.tasks import DETACH
 
 WAIT_S = 10.0  # How long to wait for the detach, which continues after a timeout.
 POLL_INTERVAL_S = 0.05

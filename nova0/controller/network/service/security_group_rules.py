@@ -8,12 +8,12 @@ from msgspec import structs
 
 from nova0.controller import errors
 from nova0.controller.caller import Caller, service_call
-from nova0.controller.compute import instances
 from nova0.controller.db.network_tables import SecurityGroupRow, SecurityGroupRuleRow
 from nova0.controller.network import quotas, resources, revision, server_firewall, server_ports
 from nova0.controller.network.service import access, address_groups, rule_checks
 from nova0.controller.network.service.arguments import Precondition, unconditional
 from nova0.controller.network.service.host_updates import notify_hosts
+from nova0.controller.servers import instances
 
 RuleIds = dict[tuple[Any, ...], str]  # The IDs of a group's rules, by match key.
 

@@ -5,15 +5,15 @@ from __future__ import annotations
 from typing import Any, NamedTuple
 
 from nova0.controller import errors
+from nova0.controller.auth.tokens import is_parent
 from nova0.controller.caller import Caller, service_call
-from nova0.controller.cells.child.access import is_parent
-from nova0.controller.compute import instances
 from nova0.controller.db.base_table import now
 from nova0.controller.db.network_tables import SecurityGroupRow, SecurityGroupRuleRow
 from nova0.controller.network import groups, quotas, resources, revision
 from nova0.controller.network.service import access
 from nova0.controller.network.service.arguments import Precondition, Spec, or_default, unconditional
 from nova0.controller.network.service.host_updates import notify_hosts
+from nova0.controller.servers import instances
 
 _COLUMNS = ("name", "description", "stateful")
 

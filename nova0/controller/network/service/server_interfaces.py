@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 from nova0.controller.caller import Caller, service_call
-from nova0.controller.compute import instances, preconditions, server_actions
-from nova0.controller.compute.operations.attach_interface import ATTACH
-from nova0.controller.compute.operations.detach_interface import DETACH
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import now
 from nova0.controller.db.network_tables import FixedAddressRow, PortRow
@@ -16,6 +13,8 @@ from nova0.controller.network import revision
 from nova0.controller.network.routing import floating, router_ports
 from nova0.controller.network.service import ports
 from nova0.controller.network.service.host_updates import notify_hosts
+from nova0.controller.servers import instances, preconditions, server_actions
+from nova0.controller.servers.tasks import ATTACH, DETACH
 
 
 @service_call("compute POST /servers/{id}/os-interface", needs="member", resource="server")

@@ -16,10 +16,10 @@ from nova0.controller.db.network_tables import NetworkRow, PortBindingRow, PortR
 from nova0.controller.db.store import Topic, notify
 from nova0.controller.hosts import fitting
 from nova0.controller.network import allocation, groups, revision
-from nova0.controller.network.physical import needs
 from nova0.controller.network.routing import floating, router_ports
 from nova0.controller.network.routing.candidates import Liveness
 from nova0.controller.network.wireguard.tables import VpnClientRow, VpnRow
+from nova0.controller.scheduler import network_needs as needs
 from nova0.objects.host import MOST_VPN_CLIENTS, MOST_VPNS, VpnClient, VpnState, VpnView
 
 OWNER = "network:vpn"

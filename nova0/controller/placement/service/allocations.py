@@ -9,10 +9,10 @@ from nova0.controller.caller import Caller, service_call
 from nova0.controller.errors import Forbidden
 from nova0.controller.placement import allocations, providers
 from nova0.controller.placement.allocations import Consumer
-from nova0.controller.placement.inventory import Inventory
 from nova0.controller.placement.names import CLASSES
 from nova0.controller.placement.providers import Provider
 from nova0.controller.placement.service.inventories import check_reserved
+from nova0.controller.scheduler.hosts.inventory import Inventory
 
 
 @service_call("placement GET /allocations/{id}", needs="admin", resource="allocation")

@@ -5,10 +5,10 @@ from __future__ import annotations
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.errors import BadRequest, Conflict, NotFound
 from nova0.controller.placement import providers
-from nova0.controller.placement.inventory import Inventory
 from nova0.controller.placement.names import CLASSES
 from nova0.controller.placement.providers import Provider
 from nova0.controller.placement.service.providers import get as get_provider
+from nova0.controller.scheduler.hosts.inventory import Inventory
 
 
 @service_call("placement GET /resource_providers/{id}/inventories/{id}", needs="admin", resource="inventory")

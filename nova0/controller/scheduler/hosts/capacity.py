@@ -8,9 +8,9 @@ from msgspec.structs import replace
 from oslo_config import cfg
 
 from nova0.controller.db.compute_tables import HostRow
-from nova0.controller.placement.inventory import MOST_RATIO, Inventory, Written, amended
 from nova0.controller.scheduler.hosts.aggregate_values import smallest_of
 from nova0.controller.scheduler.hosts.host_view import STANDARD, HostView
+from nova0.controller.scheduler.hosts.inventory import MOST_RATIO, Inventory, Written, amended
 from nova0.objects.host import HostState
 
 DISABLED = "COMPUTE_STATUS_DISABLED"  # the trait of a host that takes no servers

@@ -9,9 +9,9 @@ from typing import Any
 from peewee import JOIN, fn
 
 from nova0.controller.db.compute_tables import ClaimRow, HostRow, InstanceRow
+from nova0.controller.db.placement_tables import AllocationRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.hosts import host_records
-from nova0.controller.placement.tables import AllocationRow
 from nova0.controller.scheduler.hosts import capacity
 from nova0.controller.scheduler.hosts.host_view import MOVE, STANDARD, Taken
 from nova0.controller.scheduler.request import Request

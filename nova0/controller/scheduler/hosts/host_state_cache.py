@@ -17,10 +17,10 @@ from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.compute_tables import AggregateRow, ClaimRow, HostRow, InstanceRow
 from nova0.controller.db.store import Store
 from nova0.controller.hosts import host_records
-from nova0.controller.placement.inventory import amended
 from nova0.controller.scheduler.hosts import capacity
 from nova0.controller.scheduler.hosts.aggregate_values import metadata_of
 from nova0.controller.scheduler.hosts.host_view import STANDARD, HostView, Taken
+from nova0.controller.scheduler.hosts.inventory import amended
 from nova0.objects.host import HostState
 
 if TYPE_CHECKING:

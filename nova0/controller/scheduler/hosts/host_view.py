@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
-from nova0.controller.placement.inventory import Inventory
+from nova0.controller.scheduler.hosts.inventory import Inventory
 from nova0.objects.host import HostState
 from nova0.objects.pci import RESOURCE_PREFIX
 

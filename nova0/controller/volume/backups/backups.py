@@ -8,8 +8,7 @@ from nova0.controller.conductor import cancellation
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import new_id
 from nova0.controller.errors import BadRequest, NotFound
-from nova0.controller.notifications import volumes as notifications
-from nova0.controller.volume import attachments, quotas, types, usage, volumes, work
+from nova0.controller.volume import attachments, notifications, quotas, types, usage, volumes, work
 from nova0.controller.volume.backups import kept
 from nova0.controller.volume.encryption import keys
 from nova0.controller.volume.tables import VolumeBackupRow, VolumeRow, VolumeSnapshotRow

@@ -21,8 +21,7 @@ from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.hosts import zones
 from nova0.controller.image import storage
 from nova0.controller.image.stores.base import ImageStoreFailed
-from nova0.controller.notifications import volumes as notifications
-from nova0.controller.volume import attachments, work
+from nova0.controller.volume import attachments, notifications, work
 from nova0.controller.volume.backups import backups, blocks, kept, records
 from nova0.controller.volume.operations.copying import Copying, CopyState
 from nova0.controller.volume.orders import on_the_wire

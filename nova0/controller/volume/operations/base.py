@@ -28,8 +28,7 @@ from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.hosts import retry
 from nova0.controller.hosts.own_faults import is_own_fault
 from nova0.controller.hosts.stubs import intercept
-from nova0.controller.notifications import volumes as notifications
-from nova0.controller.volume import messages, work
+from nova0.controller.volume import messages, notifications, work
 from nova0.controller.volume.encryption import keys, wrapping
 from nova0.controller.volume.orders import newer, on_the_wire
 from nova0.controller.volume.tables import Stored, VolumeBackupRow, VolumeRow

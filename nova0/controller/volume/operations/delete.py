@@ -14,8 +14,7 @@ from nova0.controller.conductor.base import Done, Failed, HostSilent, RetryAfter
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.hosts import retry
-from nova0.controller.notifications import volumes as notifications
-from nova0.controller.volume import snapshots, usage, work
+from nova0.controller.volume import notifications, snapshots, usage, work
 from nova0.controller.volume.encryption import keys
 from nova0.controller.volume.operations.base import VolumeOperation, VolumeState
 from nova0.controller.volume.orders import newer, on_the_wire

@@ -13,8 +13,6 @@ import gevent
 import msgspec
 from msgspec import field
 
-from nova0.controller.compute import server_actions
-from nova0.controller.compute.operations.swap_volume import SWAP, SwapVolume
 from nova0.controller.conductor.base import (
     PROGRESS_EVERY_S,
     Commit,
@@ -29,9 +27,10 @@ from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.errors import ApiError
-from nova0.controller.notifications import volumes as notifications
-from nova0.controller.volume import snapshots, work
+from nova0.controller.servers import server_actions
+from nova0.controller.volume import notifications, snapshots, work
 from nova0.controller.volume.migration import holds, targets
+from nova0.controller.volume.migration.swap_task import SWAP
 from nova0.controller.volume.operations.base import ASK_S, VolumeOperation, VolumeState
 from nova0.controller.volume.orders import on_the_wire
 from nova0.controller.volume.servers import exports
@@ -143,7 +142,7 @@ class Migrate(VolumeOperation[MigrateState]):
         def found() -> tuple[bool, str | None]:
             condition = f"subject = ? AND kind = ? AND state IN {UNFINISHED}"
             swaps = OperationRow.where(condition, self.state.mirrored_by, SWAP.name)
-            return any(SwapVolume.state_of(one).volume_id == self.uuid for one in swaps), self.stored().migration_status
+            return any(one.data.get("volume_id") == self.uuid for one in swaps), self.stored().migration_status
 
         under_way, status = self.context.store.read(found)
         if under_way:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from nova0.controller.conductor.base import Done, Failed, HostSilent, RetryAfter
+from nova0.controller.data_files import staging
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.hosts import zones
-from nova0.controller.recovery import staging
 from nova0.controller.volume import attachments, work
 from nova0.controller.volume.operations.base import VolumeOperation
 from nova0.controller.volume.operations.copying import CopyState

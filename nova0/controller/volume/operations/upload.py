@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-from nova0.controller.compute.operations.image_upload import ImageUpload
 from nova0.controller.conductor.base import Done, HostSilent, RetryAfter
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.image import catalogue, storage
+from nova0.controller.image.operations.image_upload import ImageUpload
 from nova0.controller.quota import images as image_quota
 from nova0.controller.volume import attachments, work
 from nova0.controller.volume.operations.copying import Copying, CopyState

@@ -5,9 +5,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.compute import preconditions
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import BadRequest
+from nova0.controller.servers import preconditions
 from nova0.controller.volume.servers import mappings
 from nova0.objects import fields
 from nova0.objects.flavor import Flavor

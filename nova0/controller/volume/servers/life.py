@@ -7,10 +7,11 @@ import math
 from contextlib import suppress
 from typing import Any
 
-from nova0.controller.compute import boot_image, preconditions
 from nova0.controller.context import RequestContext
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.errors import BadRequest, NotFound
+from nova0.controller.image import boot_image
+from nova0.controller.servers import preconditions
 from nova0.controller.volume import attachments, snapshots, volumes, work
 from nova0.controller.volume.servers import mappings
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow, VolumeSnapshotRow

@@ -8,10 +8,10 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from nova0.controller.compute import block_devices
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import Conflict
+from nova0.controller.servers import block_devices
 from nova0.controller.volume import attachments, snapshots
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 from nova0.objects.states import VmState

@@ -7,8 +7,7 @@ from typing import Unpack
 from nova0.controller.caller import Caller, service_call, transactional
 from nova0.controller.errors import BadRequest
 from nova0.controller.hosts import zones
-from nova0.controller.notifications import volumes as notifications
-from nova0.controller.volume import snapshots, volumes, work
+from nova0.controller.volume import notifications, snapshots, volumes, work
 from nova0.controller.volume.backups import backups, records
 from nova0.controller.volume.service.labels import Labels
 from nova0.controller.volume.tables import VolumeBackupRow, VolumeRow

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any, TypedDict, Unpack
 
 from nova0.controller.caller import Caller, service_call, transactional
-from nova0.controller.compute import preconditions
 from nova0.controller.db.base_table import new_id, now
 from nova0.controller.errors import BadRequest, NotFound
+from nova0.controller.servers import preconditions
 from nova0.controller.volume import types
 from nova0.controller.volume.type_tables import VolumeTypeRow
 

@@ -5,14 +5,13 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller.caller import Caller, service_call, transactional
-from nova0.controller.compute import block_devices
 from nova0.controller.db.base_table import new_id
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.errors import BadRequest, Conflict
 from nova0.controller.image import fields
-from nova0.controller.notifications import volumes as notifications
 from nova0.controller.quota import images as image_quota
-from nova0.controller.volume import attachments, qos, quotas, snapshots, types, usage, volumes, work
+from nova0.controller.servers import block_devices
+from nova0.controller.volume import attachments, notifications, qos, quotas, snapshots, types, usage, volumes, work
 from nova0.controller.volume.migration import targets
 from nova0.controller.volume.scheduler import pool_selection
 from nova0.controller.volume.servers import growth

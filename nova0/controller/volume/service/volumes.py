@@ -6,11 +6,10 @@ from functools import partial
 from typing import Any, Unpack
 
 from nova0.controller.caller import Caller, service_call, transactional
-from nova0.controller.compute import boot_image
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.errors import BadRequest, Conflict, Forbidden
-from nova0.controller.notifications import volumes as notifications
-from nova0.controller.volume import snapshots, volumes, work
+from nova0.controller.image import boot_image
+from nova0.controller.volume import notifications, snapshots, volumes, work
 from nova0.controller.volume.backups import backups
 from nova0.controller.volume.service.labels import Labels
 from nova0.controller.volume.tables import VolumeRow

@@ -6,13 +6,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from nova0.controller.compute import block_devices, extra_specs, flavors, keypairs, preconditions
+from nova0.controller.compute import extra_specs, flavors, keypairs
 from nova0.controller.compute.create import canonical, hostname_from
 from nova0.controller.compute.server_filters import Pattern
 from nova0.controller.conductor import kinds
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import ApiError
+from nova0.controller.servers import block_devices, preconditions
 from nova0.objects.flavor import Flavor
 from nova0.objects.states import TaskState, VmState
 from tests.timing import also_timed

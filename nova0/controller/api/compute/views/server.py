@@ -18,12 +18,13 @@ import msgspec
 from nova0.controller.api.compute.views.links import bookmark, pair
 from nova0.controller.api.compute.views.times import micro, seconds_z
 from nova0.controller.api.request import Request
-from nova0.controller.compute import instances, server_groups
-from nova0.controller.compute.instances import Address
+from nova0.controller.compute import server_groups
 from nova0.controller.db.base_table import Unreadable, placeholders
 from nova0.controller.db.compute_tables import UNREADABLE, FaultRow, InstanceRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.hosts import privacy, zones
+from nova0.controller.servers import instances
+from nova0.controller.servers.instances import Address
 from nova0.controller.volume.servers import mappings
 from nova0.objects import states
 from nova0.objects.flavor import Flavor

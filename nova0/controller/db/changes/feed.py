@@ -8,7 +8,7 @@ from typing import Protocol
 
 from gevent.lock import Semaphore
 
-from nova0.controller.changes.batch import Batch
+from nova0.controller.db.changes.batch import Batch
 from nova0.controller.db.store import Store, Topic
 from nova0.system.threads import Mailbox
 

@@ -7,8 +7,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.compute import driver_support, instances, preconditions
-from nova0.controller.compute.expiry import times as expiry
+from nova0.controller.auth import expiry
 from nova0.controller.conductor import instance_actions, kinds
 from nova0.controller.conductor.kinds import ANY, Kind, Task
 from nova0.controller.context import RequestContext
@@ -16,8 +15,8 @@ from nova0.controller.db.base_table import new_id, now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import BadRequest, Conflict, Forbidden
-from nova0.controller.hosts import migrations
 from nova0.controller.quota import check as quota
+from nova0.controller.servers import driver_support, instances, preconditions
 from nova0.controller.volume.migration import holds
 from nova0.objects import instant
 from nova0.objects.states import VmState
@@ -70,7 +69,7 @@ def held_state(row: InstanceRow) -> VmState | None:
         return VmState.SHELVED if row.host else VmState.SHELVED_OFFLOADED
     if row.shown_spec.rescue and row.host:
         return VmState.RESCUED
-    return VmState.RESIZED if migrations.unconfirmed(row.uuid) else None
+    return VmState.RESIZED if instances.unconfirmed_migration(row.uuid) else None
 
 
 def system_context(row: InstanceRow) -> RequestContext:

@@ -11,20 +11,21 @@ from typing import Any
 import msgspec
 from peewee import fn
 
-from nova0.controller.changes.batch import ADMINS
-from nova0.controller.changes.publication import publish
-from nova0.controller.compute import server_actions
-from nova0.controller.compute.server_actions import system_context
+from nova0.controller.compute import migrations
+from nova0.controller.compute.hosts import kept_copies
 from nova0.controller.conductor import instance_actions, kinds
 from nova0.controller.db.base_table import now
+from nova0.controller.db.changes.batch import ADMINS
+from nova0.controller.db.changes.publication import publish
 from nova0.controller.db.compute_tables import ActionRow, ClaimRow, HostRow, InstanceRow, PastInstanceRow
 from nova0.controller.db.operation_tables import UNDER_WAY, OperationRow
 from nova0.controller.db.store import Topic, after_commit, notify
 from nova0.controller.errors import ApiError
-from nova0.controller.hosts import deferred_calls, migrations
+from nova0.controller.hosts import deferred_calls
 from nova0.controller.network import facade as networks
-from nova0.controller.recovery import kept_copies
 from nova0.controller.scheduler.hosts import capacity, claims
+from nova0.controller.servers import instances, server_actions
+from nova0.controller.servers.server_actions import system_context
 from nova0.objects.fields import STRIDE
 from nova0.objects.host import GuestInfo, HostState, LocalAction, UnassignedGuest
 from nova0.objects.instance import disk_on
@@ -153,7 +154,7 @@ def _catch_up(row: InstanceRow, guest: GuestInfo) -> None:
     """Its own host is ahead, so this store is from a backup, and all its calls would be stale."""
     _log(logging.WARNING, "server %s has a newer state on %s than in the database", row.uuid, row.host)
     if guest.generation // STRIDE > row.generation // STRIDE:
-        if migration := migrations.unconfirmed(row.uuid):  # whose old disk may be the only one by now
+        if migration := instances.unconfirmed_migration(row.uuid):  # whose old disk may be the only one by now
             migrations.set_status(migration.uuid, "error")
             claims.free(row.uuid, migration.source_compute, claims.MOVE)
             notify(Topic.HOSTS, migration.source_compute)

@@ -9,7 +9,7 @@ import msgspec
 from nova0.controller.cells.parent import images, operation
 from nova0.controller.cells.parent.client import CellRefusal, CellUnreachable, Link
 from nova0.controller.cells.tables import CellRow
-from nova0.controller.conductor import signals
+from nova0.controller.conductor import queue
 from nova0.controller.conductor.base import Commit, Done, Failed, Operation, RetryAfter, Wait
 from nova0.controller.conductor.state import State
 from nova0.controller.context import RequestContext
@@ -46,16 +46,7 @@ class CellSnapshot(Operation[SnapshotState]):
     @classmethod
     def begin(cls, context: RequestContext, image_id: str, state: SnapshotState) -> None:
         """Record the operation for a queued image. Call it inside a transaction."""
-        OperationRow.create(
-            kind=cls.kind,
-            subject=image_id,
-            subject_kind=cls.subject_kind,
-            request_id=context.request_id,
-            user_id=context.user_id,
-            project_id=context.project_id,
-            data=msgspec.to_builtins(state),
-        )
-        signals.work_recorded()
+        queue.add(cls, context, image_id, state)
 
     def fetch(self) -> Done | RetryAfter | Wait:
         store, state = self.context.store, self.state

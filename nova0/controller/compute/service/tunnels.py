@@ -7,10 +7,10 @@ from typing import Any
 from nova0.controller import errors
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.cells.parent import streams
-from nova0.controller.compute import instances
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import ApiError
 from nova0.controller.network import facade as networks
+from nova0.controller.servers import instances
 from nova0.relay import End
 
 

@@ -12,13 +12,13 @@ import msgspec
 
 from nova0.controller.caller import Caller
 from nova0.controller.conductor.base import Commit, Done, Failed, FenceLost, Interrupted, RetryAfter
+from nova0.controller.conductor.workflow import SLICE_S, Progress, Result, Workflow
 from nova0.controller.context import RequestContext
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.db.store import StoreUnavailable, Topic, notify
 from nova0.controller.identity.credentials import Vault
 from nova0.controller.image import download, imports, storage
-from nova0.controller.workflows.base import SLICE_S, Progress, Result, Workflow
 from nova0.system import fair_share
 from nova0.system.threads import offload
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from nova0.controller.changes.batch import ADMINS, EVERYONE, Kind, change
+from nova0.controller.db.changes.batch import ADMINS, EVERYONE, Kind, change
 from nova0.controller.db.sql.connection import Result
 from nova0.controller.db.store import Topic, notify
 

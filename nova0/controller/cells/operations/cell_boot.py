@@ -4,20 +4,18 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from msgspec.structs import replace
-
 from nova0.controller.cells import paths
 from nova0.controller.cells.parent import mirror, placement
 from nova0.controller.cells.parent.placement import CellPlacement, PlacementState
+from nova0.controller.compute import remote_servers
 from nova0.controller.compute.operations.boot import Boot
-from nova0.controller.conductor.operation import Commit, Done, RetryAfter, message_of, record_fault, set_instance
+from nova0.controller.conductor.operation import Commit, Done, RetryAfter, message_of
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import ApiError
 from nova0.controller.volume import attachments
 from nova0.controller.volume.servers import life
 from nova0.objects.errors import NoValidHost
 from nova0.objects.server_spec import ServerSpec
-from nova0.objects.states import TaskState, VmState
 
 
 @dataclass
@@ -30,15 +28,13 @@ class CellBoot(CellPlacement[PlacementState], Boot):  # type: ignore[misc]
 
     def leave_cell(self) -> None:
         super().leave_cell()
-        row = InstanceRow.known("uuid", self.uuid)
-        set_instance(self.uuid, task_state=TaskState.SCHEDULING, availability_zone=row.spec.zone)
+        remote_servers.reschedule(self.uuid)
 
     def place_locally(self) -> Done:
         resolve = self.local_networks(self.instance().project_id)
 
         def commit() -> None:
-            spec = InstanceRow.known("uuid", self.uuid).spec
-            set_instance(self.uuid, spec=replace(spec, requested_networks=resolve()))
+            remote_servers.request_networks(self.uuid, resolve())
 
         try:
             self.write(commit)
@@ -82,9 +78,8 @@ class CellBoot(CellPlacement[PlacementState], Boot):  # type: ignore[misc]
                 mirror.store(row, row.cell_report, is_shown=True)
             elif self.step == "copy_to_cell":
                 self.leave_cell()
-            set_instance(self.uuid, vm_state=VmState.ERROR, task_state=None, admin_password=None)
             message = message_of(error)
             is_capacity = row.cell_report and "No valid host" in (row.cell_report.fault or "")
-            record_fault(self.uuid, f"No valid host was found. {message}" if is_capacity else message, None)
+            remote_servers.fail_build(self.uuid, f"No valid host was found. {message}" if is_capacity else message)
 
         return commit

@@ -17,14 +17,14 @@ from nova0.controller.cells import paths, routing, topology
 from nova0.controller.cells.parent import images, mirror, operation, placement
 from nova0.controller.cells.parent.client import UPLINK, CellUnreachable
 from nova0.controller.cells.parent.placement import CellPlacement, PlacementState
-from nova0.controller.compute import block_devices, create, flavors, remote_servers, server_actions, server_groups
+from nova0.controller.compute import create, flavors, remote_servers, server_groups
 from nova0.controller.compute import devices as guest_devices
 from nova0.controller.compute.operations.snapshot import Snapshot
 from nova0.controller.compute.operations.unshelve import UnshelveOptions
 from nova0.controller.conductor.kinds import Rule, Task
-from nova0.controller.conductor.operation import Commit, Done, Failed, RetryAfter, Wait, finish_action, set_instance
+from nova0.controller.conductor.operation import Commit, Done, Failed, RetryAfter, Wait, finish_action
 from nova0.controller.context import RequestContext
-from nova0.controller.db.compute_tables import InstanceRow, spec_columns
+from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import SecurityGroupRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, Conflict
@@ -32,9 +32,10 @@ from nova0.controller.hosts import zones
 from nova0.controller.image import catalogue
 from nova0.controller.network import exposure, server_firewall
 from nova0.controller.network import facade as networks
+from nova0.controller.servers import block_devices, server_actions
 from nova0.controller.volume import attachments
 from nova0.objects.server_spec import ServerSpec
-from nova0.objects.states import PowerState, TaskState, VmState
+from nova0.objects.states import TaskState, VmState
 
 MOVE = Task(name="unshelve", allowed=Rule(vm_states=frozenset({VmState.SHELVED_OFFLOADED})), state=TaskState.UNSHELVING)
 UNPLACED = "auto"  # A shelved server with these requested networks has left its site and has no ports yet.
@@ -114,8 +115,7 @@ class CellMove(CellPlacement[MoveState]):
 
         def commit() -> None:
             generation = max(row.cell_generation, row.cell_report.generation)
-            set_instance(self.uuid, shelved_image_id=state.image_id, cell_generation=generation)
-            remote_servers.clear_report(self.uuid)
+            remote_servers.take_disk(self.uuid, state.image_id, generation)
 
         return Done(commit=commit)
 
@@ -124,7 +124,7 @@ class CellMove(CellPlacement[MoveState]):
             self.leave_cell()
             assert self.state.spec is not None
             spec = replace(self.state.spec, zone=None, requested_networks=self.state.networks)
-            set_instance(self.uuid, availability_zone=None, **spec_columns(spec))
+            remote_servers.leave_site(self.uuid, spec)
 
         return operation.withdraw(self, self.instance(), self.state.source_image_id) or Done(commit=commit)
 
@@ -145,11 +145,10 @@ class CellMove(CellPlacement[MoveState]):
         resolve, context = self.local_networks(project_id), self.caller(project_id).context
 
         def commit() -> None:
-            row = InstanceRow.known("uuid", self.uuid)
             if not networks.rows_of(self.uuid):
-                row.spec = replace(row.spec, requested_networks=resolve())
+                row = remote_servers.request_networks(self.uuid, resolve())
                 networks.allocate(row, row.spec.requested_networks)
-            set_instance(self.uuid, spec=row.spec, task_state=None)
+            remote_servers.end_task(self.uuid)
             finish_action(self)
             unlocked = dataclasses.replace(context, roles=context.roles | {"admin"})
             server_actions.begin("unshelve", self.uuid, unlocked, UnshelveOptions(zone=self.state.zone))
@@ -166,21 +165,19 @@ class CellMove(CellPlacement[MoveState]):
         server_firewall.delete(self.uuid, row.project_id)
         networks.release(self.uuid)
         catalogue.delete(self.state.image_id)
-        spec = replace(InstanceRow.known("uuid", self.uuid).spec, zone=self.state.zone, requested_networks=None)
-        set_instance(self.uuid, shelved_image_id=None, rests_since=None, spec=spec)
+        remote_servers.complete_move(self.uuid, self.state.zone)
 
     def gave_up(self, error: Exception) -> Commit:
         def commit() -> None:
             row = InstanceRow.known("uuid", self.uuid)
             if self.step in ("fetch_disk", "leave_source"):  # The old cell still has the server.
-                remote_servers.clear_report(self.uuid)
-                set_instance(self.uuid, shelved_image_id=None)
+                remote_servers.return_disk(self.uuid)
                 if row.cell_report:
                     mirror.store(row, row.cell_report, is_shown=True)
             elif self.step != "withdraw_from_cell":
                 self.leave_cell()
-                set_instance(self.uuid, vm_state=VmState.SHELVED_OFFLOADED, power_state=PowerState.SHUTDOWN)
-            set_instance(self.uuid, task_state=None)
+                remote_servers.mark_shelved(self.uuid)
+            remote_servers.end_task(self.uuid)
 
         return commit
 

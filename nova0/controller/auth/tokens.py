@@ -25,7 +25,8 @@ from typing import Any, TypeVar, cast
 import msgspec
 from cryptography.fernet import Fernet, InvalidToken
 
-from nova0.controller.compute.expiry import times as expiry
+from nova0.controller.auth import expiry
+from nova0.controller.auth.assignments import Role, Roles, implied, role_ids
 from nova0.controller.db.identity_tables import (
     ApplicationCredentialRow,
     CredentialRow,
@@ -36,7 +37,6 @@ from nova0.controller.db.identity_tables import (
     UserRow,
 )
 from nova0.controller.db.store import Store
-from nova0.controller.identity.assignments import Role, Roles, implied, role_ids
 from nova0.system import atomic_file
 
 T = TypeVar("T")
@@ -45,6 +45,7 @@ CLOCKS_DIFFER_S = 300.0  # a token issued so far ahead of the clock is still tak
 FORGOTTEN_AT_ONCE = 500  # of those taken back, in one transaction
 KEPT_S, KEPT_MOST = 5.0, 1000  # looked-up tokens; a look-up is a third of a small request's work
 KEY_FILE = "token.key"
+PARENT_METHOD = "cell"  # This is the authentication method in the identity of a parent.
 GENERATION_BYTES = 8
 
 
@@ -329,3 +330,8 @@ def _enabled_domain(domain_id: str) -> tuple[str, str]:
     if row is None or not row.enabled:
         raise TokenInvalid("the domain was deleted or disabled")
     return row.id, row.name
+
+
+def is_parent(identity: Identity | None) -> bool:
+    """Return whether the caller is the parent of this cell."""
+    return identity is not None and identity.claims.methods == [PARENT_METHOD]

@@ -5,11 +5,11 @@
 
 from __future__ import annotations
 
-from nova0.controller.compute import warm_pool
 from nova0.controller.conductor.kinds import ANY, Rule
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.errors import Conflict
+from nova0.controller.servers import instances
 from nova0.objects.states import VmState
 
 MOST_NAMED = 5  # hosts in a refusal
@@ -24,7 +24,7 @@ def check(action: str, rule: Rule, row: InstanceRow, context: RequestContext) ->
     """Raises Conflict with Nova's text when what `action` names may not begin now."""
     if rule.lock_blocks and row.locked_by and not context.is_admin:
         raise Conflict(f"Instance {row.uuid} is locked")
-    if rule.must_have_launched and row.vm_state == VmState.STOPPED and warm_pool.is_spare(row):
+    if rule.must_have_launched and row.vm_state == VmState.STOPPED and instances.is_spare(row):
         raise Conflict(
             f"Cannot '{action}' instance {row.uuid}: it is a spare in the warm pool. Create an instant server to use it"
         )

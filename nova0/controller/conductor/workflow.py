@@ -10,15 +10,15 @@ from typing import TypeVar
 import gevent
 import msgspec
 
+from nova0.controller.auth.assignments import implied
 from nova0.controller.caller import Caller
-from nova0.controller.changes.batch import ADMINS, change
-from nova0.controller.conductor import signals
+from nova0.controller.conductor import queue
 from nova0.controller.conductor.base import Commit, Done, Operation, RetryAfter
 from nova0.controller.conductor.state import State
 from nova0.controller.context import RequestContext
+from nova0.controller.db.changes.batch import ADMINS, change
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.db.store import Topic, notify
-from nova0.controller.identity.assignments import implied
 
 SUBJECT_KIND = "workflow"
 SLICE_S = 1.0  # A step records its progress, and lets the controller stop, after this time.
@@ -60,16 +60,7 @@ class Workflow(Operation[StateT]):
     @classmethod
     def record(cls, context: RequestContext, subject: str, state: StateT) -> OperationRow:
         """Queue the workflow inside a transaction. Workflows with the same subject run one after another."""
-        row = OperationRow.create(
-            kind=cls.kind,
-            subject=subject,
-            subject_kind=SUBJECT_KIND,
-            data=msgspec.to_builtins(state),
-            request_id=context.request_id,
-            user_id=context.user_id,
-            project_id=context.project_id,
-        )
-        signals.work_recorded()
+        row = queue.add(cls, context, subject, state)
         cls.publish(row)
         return row
 

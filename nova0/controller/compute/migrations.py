@@ -12,7 +12,8 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
-from nova0.controller.conductor import instance_actions, start_permission
+from nova0.controller.compute import start_permission
+from nova0.controller.conductor import instance_actions
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import ClaimRow, FlavorRow, HostRow, InstanceRow, MigrationRow
 from nova0.controller.db.store import after_commit
@@ -21,17 +22,12 @@ from nova0.controller.network import facade as networks
 from nova0.controller.quota import check as quota
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.scheduler import Scheduler
+from nova0.controller.servers.instances import UNCONFIRMED, unconfirmed_migration
 from nova0.controller.volume.servers import exports
 from nova0.objects.flavor import Flavor
 from nova0.objects.states import PowerState
 
 MOVING = ("accepted", "pre-migrating", "migrating", "post-migrating", "queued", "preparing", "running")
-UNCONFIRMED = ("finished", "confirming", "reverting")
-
-
-def unconfirmed(uuid: str) -> MigrationRow | None:
-    """The move that this server may still go back from."""
-    return next(iter(MigrationRow.where(f"instance_uuid = ? AND status IN {UNCONFIRMED}", uuid)), None)
 
 
 def is_live_and_under_way(row: MigrationRow) -> bool:
@@ -119,7 +115,7 @@ def leave_other_hosts(uuid: str, scheduler: Scheduler) -> None:
     """The server ends: it will go back nowhere."""
     for claim in ClaimRow.where("instance_uuid = ? AND purpose = ?", uuid, claims.MOVE):
         leave(uuid, claim.host, scheduler)
-    if migration := unconfirmed(uuid):
+    if migration := unconfirmed_migration(uuid):
         set_status(migration.uuid, "confirmed")
 
 

@@ -15,19 +15,19 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from nova0.controller.compute import server_actions
-from nova0.controller.conductor import start_permission
+from nova0.controller.compute import migrations, start_permission
 from nova0.controller.conductor.cancellation import supersede
 from nova0.controller.conductor.operation import OperationContext, raise_generation, record_fault, set_instance
 from nova0.controller.db.compute_tables import AggregateRow, ClaimRow, HostRow, InstanceRow, spec_columns
 from nova0.controller.db.operation_tables import UNFINISHED, DeferredCallRow, OperationRow
 from nova0.controller.db.store import Store, Topic, notify
-from nova0.controller.hosts import migrations, privacy
+from nova0.controller.hosts import privacy
 from nova0.controller.network import exposure
 from nova0.controller.network import facade as networks
 from nova0.controller.network.wireguard import vpns
 from nova0.controller.placement import allocations
 from nova0.controller.scheduler.hosts import claims
+from nova0.controller.servers import instances, server_actions
 from nova0.controller.volume import messages, volumes, work
 from nova0.controller.volume.migration import targets
 from nova0.controller.volume.scheduler import takeover
@@ -147,7 +147,7 @@ def _end(context: OperationContext, uuid: str, host: str) -> bool:
 
 def _revert(row: InstanceRow, host: str) -> bool:
     """Where it came from another host and that is not confirmed, it is that one's again, stopped."""
-    uuid, migration = row.uuid, migrations.unconfirmed(row.uuid)
+    uuid, migration = row.uuid, instances.unconfirmed_migration(row.uuid)
     held = ClaimRow.get_or_none(instance_uuid=uuid, purpose=claims.MOVE)
     if migration is None or held is None or held.host == host:
         return False

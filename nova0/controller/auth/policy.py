@@ -16,8 +16,8 @@ import msgspec
 from oslo_config import cfg
 
 from nova0.config import declare
+from nova0.controller.auth.assignments import implied
 from nova0.controller.context import RequestContext
-from nova0.controller.identity.assignments import implied
 from nova0.system import user_text
 
 _OF_A_PROJECT = ("public", "any", "reader", "member", "manager")  # what a call may need, and stay within one

@@ -11,11 +11,13 @@ from typing import Any
 
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import placeholders
-from nova0.controller.db.compute_tables import FaultRow, InstanceRow
+from nova0.controller.db.compute_tables import FaultRow, InstanceRow, MigrationRow
 from nova0.controller.db.network_tables import FixedAddressRow, PortRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.errors import Conflict, NotFound
+from nova0.objects import instant
 
+UNCONFIRMED = ("finished", "confirming", "reverting")
 _GROUP_NAMES = "SELECT id, name FROM security_group WHERE id IN "
 _IN_CELLS = "project_id = ? AND deleted_at IS NULL AND cell IS NOT NULL AND cell_report LIKE ?"
 _ADDRESSES = """
@@ -139,3 +141,13 @@ def faults_of(servers: Iterable[str]) -> dict[str, FaultRow]:
         return {}
     rows = FaultRow.select().where(FaultRow.instance_uuid.in_(wanted)).order_by(FaultRow.id)
     return {row.instance_uuid: row for row in rows}
+
+
+def is_spare(row: InstanceRow) -> bool:
+    """Return whether a server is, or is being built as, a member of the warm pool."""
+    return row.launched_at is None and instant.is_spare(row.metadata or {})
+
+
+def unconfirmed_migration(uuid: str) -> MigrationRow | None:
+    """Return the migration that the server can still revert, if there is one."""
+    return next(iter(MigrationRow.where(f"instance_uuid = ? AND status IN {UNCONFIRMED}", uuid)), None)

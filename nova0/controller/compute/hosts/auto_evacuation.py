@@ -15,12 +15,13 @@ from gevent.pool import Group
 from gevent.util import wrap_errors
 
 from nova0.config import CONF
-from nova0.controller.compute import server_actions
+from nova0.controller.compute.hosts import compute_services
 from nova0.controller.compute.operations import evacuate
 from nova0.controller.conductor.operation import OperationContext
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.errors import ApiError
-from nova0.controller.hosts import compute_services, fence_command, host_records
+from nova0.controller.hosts import fence_command, host_records
+from nova0.controller.servers import server_actions
 from nova0.controller.volume import attachments
 from nova0.controller.volume.tables import VolumeExportRow, VolumeRow
 from nova0.mesh.bus import Member, Status

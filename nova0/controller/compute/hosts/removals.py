@@ -10,8 +10,8 @@ import logging
 
 from gevent.pool import Pool
 
+from nova0.controller.compute.hosts.reports import still_unassigned
 from nova0.controller.conductor.base import OperationContext
-from nova0.controller.conductor.reports import still_unassigned
 from nova0.controller.db.base_table import new_id
 from nova0.controller.db.operation_tables import DeferredCallRow
 from nova0.controller.hosts import deferred_calls

@@ -1,0 +1,1 @@
+"""The durable operations that create, move and save servers in cells."""

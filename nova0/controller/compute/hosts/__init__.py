@@ -1,0 +1,1 @@
+"""Reconciles servers with their hosts when a host reports, fails or leaves."""

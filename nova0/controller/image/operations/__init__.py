@@ -1,0 +1,1 @@
+"""The durable operations that write the data of images."""

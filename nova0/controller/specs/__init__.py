@@ -1,0 +1,1 @@
+"""The declarations of the services. DESIGN.md describes how shared code uses them."""
