@@ -13,6 +13,7 @@ import peewee
 from gevent.event import Event
 from gevent.pool import Pool
 
+from nova0.controller import hooks
 from nova0.controller.cells.parent.monitor import Monitor
 from nova0.controller.compute.consoles.streams import ConsoleStreams
 from nova0.controller.compute.hosts.auto_evacuation import AutoEvacuation
@@ -31,6 +32,7 @@ from nova0.controller.hosts.fitting import REFUSED
 from nova0.controller.hosts.liveness import HostLiveness
 from nova0.controller.image import catalogue as images
 from nova0.controller.image import storage
+from nova0.controller.image.cleaner import Cleaner
 from nova0.controller.network.routing import changes as routers
 from nova0.controller.notifications.publisher import Publisher
 from nova0.controller.scheduler.hosts import claims
@@ -65,6 +67,7 @@ class Controller:
         self, store: Store, bus: Bus, *, state_dir: Path, cluster_id: str, public_url: str, owner: str
     ) -> None:
         self.store, self.bus, self.cluster_id = store, bus, cluster_id
+        hooks.load(store)
         self.liveness = HostLiveness(bus)
         self.scheduler = Scheduler(store, self.liveness)
         self.networks = NetworkTeller(store, bus)
@@ -83,6 +86,7 @@ class Controller:
         self.removals = Removals(self.context)
         self.auto_evacuation = AutoEvacuation(self.context)
         self.upkeep = Upkeep(store, state_dir)
+        self.image_cleaner = Cleaner(store, state_dir)
         self.cells = Monitor(store, state_dir)
         self.metrics = ServerMetrics(store, bus, self.liveness.alive)
         self.services = self.context.services = Services(
@@ -114,6 +118,7 @@ class Controller:
         self.publisher.start()
         self.engine.start()
         self.upkeep.start()
+        self.image_cleaner.start()
         self.metrics.start()
         self.cells.start()
 
@@ -122,6 +127,7 @@ class Controller:
         self.cells.stop()
         self.metrics.stop()
         self.upkeep.stop()
+        self.image_cleaner.stop()
         self.removals.stop()
         self.auto_evacuation.stop()
         self.engine.stop(timeout_s)
@@ -131,7 +137,7 @@ class Controller:
     @contextmanager
     def paused(self) -> Iterator[None]:
         """For who puts other contents into the store: work under way is dropped, and hosts are read again after it."""
-        with self.engine.paused(), self.upkeep.removing:
+        with self.engine.paused(), self.image_cleaner.removing:
             self.removals.stop()
             yield
             self.scheduler.host_states.start_over()

@@ -1,4 +1,4 @@
-"""What a controller does for its store each hour: rows of what was deleted long ago go, and the file shrinks."""
+"""Runs the periodic tasks of the services, and the hourly maintenance of the database."""
 
 from __future__ import annotations
 
@@ -6,28 +6,22 @@ import logging
 from pathlib import Path
 
 import gevent
-from gevent.event import Event
-from gevent.lock import RLock
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
+from nova0.controller import hooks
 from nova0.controller.db import ageing
 from nova0.controller.db.slow_clock import SlowClock
 from nova0.controller.db.sql import leases
-from nova0.controller.db.store import Store, Topic
-from nova0.controller.ec2 import cleanup as ec2_cleanup
-from nova0.controller.image import cache, catalogue, copies, imports
+from nova0.controller.db.store import Store
 from nova0.controller.notifications import outbox
-from nova0.controller.s3 import files as s3_files
-from nova0.controller.volume.backups import kept
-from nova0.system.threads import Mailbox, offload
+from nova0.controller.specs import registry
+from nova0.controller.specs.model import Every, ServiceSpec
 
 log = logging.getLogger(__name__)
 DAY_S = 86_400.0
 EVERY_S = 3600.0
 FIRST_S = 60.0  # after a start there is other work
-IMPORTS_S = 5.0  # between two looks at imports that a process which is ending may still hold
-IMAGE_STORE_S = 60.0  # between two tries to remove bytes from an image store that fails
 PAUSE_S = 0.05  # between two pieces, for others to be served
 
 declare(
@@ -49,33 +43,45 @@ class Upkeep:
         self._store, self._state_dir = store, state_dir
         self.clock = SlowClock()
         self._greenlets: list[gevent.Greenlet] = []
-        self._deleted = Event()
-        self.removing = RLock()  # held while the bytes of deleted images go
-        self._mailbox = Mailbox(self._deleted.set)
 
     def start(self) -> None:
-        self._store.subscribe(Topic.IMAGES, lambda _: self._mailbox.post())
-        self._deleted.set()
-        self._greenlets = [gevent.spawn_later(FIRST_S, self._keep), gevent.spawn(self._tend_images)]
+        self._greenlets = [gevent.spawn_later(FIRST_S, self._keep)]
+        for spec in registry.specs():
+            self._greenlets += [
+                gevent.spawn_later(min(FIRST_S, task.seconds), self._repeat, spec, task) for task in spec.periodic
+            ]
 
     def stop(self) -> None:
         for greenlet in self._greenlets:
             greenlet.kill()
-        self._mailbox.close()
 
     def once(self) -> None:
-        """Purge what is old enough, then give the file's free pages back."""
+        """Run every periodic task and the maintenance now."""
+        for spec in registry.specs():
+            for task in spec.periodic:
+                self._run(spec, task)
+        self._maintain()
+
+    def _repeat(self, spec: ServiceSpec, task: Every) -> None:
+        while True:
+            self._run(spec, task)
+            gevent.sleep(task.seconds)
+
+    def _run(self, spec: ServiceSpec, task: Every) -> None:
+        """Run a task unless its service is unused. A failure is logged, and affects no other task."""
+        try:
+            if self._store.read(lambda: hooks.is_used(spec)):
+                registry.resolve(task.function)(self._store, self._state_dir)
+        except Exception:
+            log.exception("the periodic task %s failed; retrying in %g s", task.function, task.seconds)
+
+    def _maintain(self) -> None:
+        """Purge the rows that were deleted long ago, and return the file's free pages."""
 
         def look() -> float:
             self._store.clock.keep()
             return self.clock.now()
 
-        catalogue.sweep(self._store, self._state_dir)
-        imports.sweep(self._store, self._state_dir)
-        s3_files.sweep(self._store, self._state_dir)
-        ec2_cleanup.sweep(self._store)
-        offload(cache.trim, self._state_dir)
-        self._deleted.set()
         believed = self._store.write(look)
         while self._store.write(lambda: outbox.expire(believed)):
             gevent.sleep(PAUSE_S)
@@ -87,22 +93,6 @@ class Upkeep:
                 log.info("purged rows deleted over %s days ago: %s", CONF.deleted_rows_days, counts)
         ageing.give_back(self._store, lambda: gevent.sleep(PAUSE_S))
 
-    def _tend_images(self) -> None:
-        """Woken at the start, by a deletion, and by the end of an API worker."""
-        pause_s: float | None = None
-        while True:
-            is_woken = self._deleted.wait(pause_s)
-            self._deleted.clear()
-            try:
-                with self.removing:
-                    if is_woken:
-                        catalogue.remove_deleted(self._store, self._state_dir)
-                    importing = imports.sweep(self._store, self._state_dir)
-                    copying, failing = copies.sweep(self._store, self._state_dir, kept.is_being_created)
-                pause_s = IMPORTS_S if importing or copying else IMAGE_STORE_S if failing else None
-            except Exception:
-                log.exception("cleaning up deleted images and interrupted imports failed; retrying within an hour")
-
     def _is_due(self) -> bool:
         """In a transaction: no controller on this store has begun it within the hour."""
         moment = self._store.clock.now()
@@ -112,7 +102,7 @@ class Upkeep:
         while True:
             try:
                 if self._store.write(self._is_due):
-                    self.once()
+                    self._maintain()
             except Exception:
                 log.exception("database maintenance failed; retrying in an hour")
             gevent.sleep(EVERY_S)

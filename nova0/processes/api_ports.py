@@ -19,14 +19,14 @@ from nova0.controller.api.application import WsgiApp, known_apis
 from nova0.controller.api.aws import routing
 from nova0.controller.api.http import server
 from nova0.controller.numbers import whole
+from nova0.controller.specs import registry
 from nova0.processes import node_options  # noqa: F401  (declares what is read here)
 
 log = logging.getLogger(__name__)
 
 RELEASE_TIMEOUT_S = 10.0
 PORT_API = "nova0.port_api"  # This key of the WSGI environment names the API of a dedicated port.
-CUSTOMARY = {"identity": 5000, "image": 9292, "network": 9696, "placement": 8778, "volume": 8776}
-CUSTOMARY |= {"ec2": 8773, "s3": 3333}
+CUSTOMARY = {name: api.port for name, api in (registry.apis() | registry.aws_apis()).items() if api.port}
 
 declare(
     [
@@ -125,7 +125,7 @@ def at_port(app: WsgiApp, api: str) -> WsgiApp:
 
 def _below(app: WsgiApp, api: str, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
     environ[PORT_API] = api
-    if api in routing.REQUIRED_APIS:  # An AWS signature covers the path, so it must stay as it is.
+    if api in registry.aws_apis():  # An AWS signature covers the path, so it must stay as it is.
         environ[routing.OWN_PORT] = api
     else:
         environ["PATH_INFO"] = f"/{api}/{environ['PATH_INFO'].removeprefix('/')}"

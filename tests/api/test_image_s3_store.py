@@ -24,7 +24,7 @@ from test_image_quotas import MIB
 from test_image_quotas import project as project
 
 from nova0.cli.machine import processes
-from nova0.controller import upkeep
+from nova0.controller.image import cleaner
 from nova0.controller.image.stores import s3 as s3_store
 from tests import ceph
 from tests.faults.test_backup_drill import Operator
@@ -86,8 +86,8 @@ def gateway():
 def bucket(gateway, options, monkeypatch):
     made = Bucket(gateway)
     options(default_store="s3", **made.options)
-    monkeypatch.setattr(upkeep, "IMPORTS_S", 0.1)
-    monkeypatch.setattr(upkeep, "IMAGE_STORE_S", 0.1)
+    monkeypatch.setattr(cleaner, "IMPORTS_S", 0.1)
+    monkeypatch.setattr(cleaner, "IMAGE_STORE_S", 0.1)
     monkeypatch.setattr(s3_store, "TRIES", 1)
     yield made
     made.relay.stop(timeout=0)

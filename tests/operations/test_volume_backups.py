@@ -37,7 +37,7 @@ def back_up(world, volume):
 @pytest.fixture(autouse=True)
 def nothing_stays(world, monkeypatch):
     monkeypatch.setattr(retry.VOLUME_STEP, "pause_s", 0.02)
-    monkeypatch.setattr("nova0.controller.upkeep.IMPORTS_S", 0.05)
+    monkeypatch.setattr("nova0.controller.image.cleaner.IMPORTS_S", 0.05)
     yield
     for plan in world.request("GET", PLANS).json()["backup_plans"]:
         world.request("DELETE", f"{PLANS}/{plan['id']}")

@@ -8,48 +8,32 @@ from __future__ import annotations
 import logging
 import pkgutil
 from collections.abc import Callable, Iterable
-from itertools import chain
+from functools import partial
 from pathlib import Path
+from types import ModuleType
 from typing import Any
 
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
-from nova0.controller.api import compute, identity, image, mesh, network, placement, volume
-from nova0.controller.api import nova0 as own
+from nova0.controller import hooks
 from nova0.controller.api.aws import routing
 from nova0.controller.api.cells import regions
-from nova0.controller.api.placement.service import PlacementService
 from nova0.controller.api.resource import ROLES, Route, routes_in, routes_of
-from nova0.controller.api.service import Routes, Service
-from nova0.controller.api.versions import compute as compute_versions
-from nova0.controller.api.versions import identity as identity_versions
-from nova0.controller.api.versions import image as image_versions
-from nova0.controller.api.versions import network as network_versions
-from nova0.controller.api.versions import volume as volume_versions
-from nova0.controller.api.volume.service import VolumeService
+from nova0.controller.api.service import Service
 from nova0.controller.auth.policy import Policy, call_name
-from nova0.controller.ec2 import policy as ec2_policy
-from nova0.controller.s3 import access as s3_access
 from nova0.controller.services import Services
+from nova0.controller.specs import registry
+from nova0.controller.specs.model import Mount
 
 WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 LOG = logging.getLogger(__name__)
-APIS = {  # the packages of their resources
-    "compute": (compute, own),
-    "identity": (identity,),
-    "image": (image,),
-    "network": (network,),
-    "placement": (placement,),
-    "volume": (volume,),
-    "mesh": (mesh,),
-}
 
 declare(
     [
         cfg.ListOpt(
             "enabled_apis",
-            default=list(APIS),
+            default=list(registry.apis()),
             help="APIs that this process serves. The service catalog always lists all APIs, and nova0 commands require "
             "all of them. See docs/how-to/api-server.md.",
         ),
@@ -65,9 +49,20 @@ declare(
 
 
 def load() -> None:
-    """Import the modules of all APIs now. Otherwise each API's first request does so, as in an ephemeral cloud."""
-    for package in chain(*APIS.values()):
-        list(routes_of(package))
+    """Import the APIs now, except those that are loaded on demand. Otherwise each API's first request does so."""
+    for api in (api for spec in registry.specs() if not spec.loaded_for for api in spec.apis):
+        for mount in api.mounts:
+            routes_at(mount)
+
+
+def routes_at(mount: Mount) -> list[Route]:
+    """Import and return the routes of a mount, in the order in which they are tried."""
+    found = []
+    for source in map(registry.resolve, mount.routes):
+        if isinstance(source, ModuleType):
+            source = routes_of(source) if hasattr(source, "__path__") else routes_in(source)
+        found += source
+    return found
 
 
 def add_shared(services: Services) -> None:
@@ -78,10 +73,10 @@ def add_shared(services: Services) -> None:
 
 def calls() -> dict[str, str]:
     """By name, each with the role that it needs; where microversions differ in that, the higher one."""
-    named = ((name, files) for name, packages in APIS.items() for files in packages if name != "mesh")
-    routes = sorted(((name, one) for name, files in named for one in routes_of(files)), key=_rank)
-    aws_calls = ec2_policy.CALLS | s3_access.CALLS
-    return {call_name(name, one.method, one.path, one.action): one.needs for name, one in routes} | aws_calls
+    mounts = [(api.name, mount) for api in registry.apis().values() if api.has_policy for mount in api.mounts]
+    routes = sorted(((name, one) for name, mount in mounts for one in routes_at(mount)), key=_rank)
+    others = {call: role for spec in registry.specs() for call, role in spec.calls.items()}
+    return {call_name(name, one.method, one.path, one.action): one.needs for name, one in routes} | others
 
 
 def _rank(named: tuple[str, Route]) -> int:
@@ -90,30 +85,15 @@ def _rank(named: tuple[str, Route]) -> int:
 
 def mounted_apis(services: Services) -> list[tuple[str, Service]]:
     """Return each API with its path prefix, in the order in which the prefixes are matched."""
-    tokens = services.tokens
-
-    def service(name: str, mount: str, routes: Routes, **kind: Any) -> tuple[str, Service]:
-        return mount, Service(name, mount, routes, services, tokens, **kind)
-
-    return [
-        service("compute", "/v2.1", lambda: [*routes_of(compute), *compute_versions.one_version("v2.1").routes],
-                versioned=True, project_in_path=True),
-        service("compute", "/v2", lambda: [*routes_of(compute), *compute_versions.one_version("v2.0").routes],
-                legacy=True, project_in_path=True),
-        service("identity", "/identity/v3", lambda: routes_of(identity)),
-        service("identity", "/identity", lambda: routes_in(identity_versions)),
-        service("image", "/image/v2", lambda: routes_of(image)),
-        service("image", "/image", lambda: routes_in(image_versions)),
-        service("compute", "/nova0/v1", lambda: routes_of(own)),
-        service("mesh", "/mesh/v1", lambda: routes_of(mesh)),
-        service("network", "/network/v2.0", lambda: routes_of(network)),
-        service("network", "/network", lambda: routes_in(network_versions)),
-        ("/placement", PlacementService("/placement", lambda: routes_of(placement), services, tokens)),
-        ("/volume/v3", VolumeService("/volume/v3", lambda: [*routes_of(volume), *volume_versions.ONE],
-                                     services, tokens)),
-        service("volume", "/volume", lambda: volume_versions.EVERY),
-        service("compute", "", lambda: routes_in(compute_versions)),
-    ]  # fmt: skip
+    mounted = [
+        (
+            mount.path,
+            registry.resolve(mount.dispatcher)(api, mount, partial(routes_at, mount), services, services.tokens),
+        )
+        for api in registry.apis().values()
+        for mount in api.mounts
+    ]
+    return sorted(mounted, key=lambda one: one[0], reverse=True)  # A path precedes its prefixes.
 
 
 def make_app(services: Services) -> WsgiApp:
@@ -122,25 +102,27 @@ def make_app(services: Services) -> WsgiApp:
     Makes the token key file in services.state_dir if absent. Raises ValueError for options that can't be used.
     """
     add_shared(services)
+    hooks.load(services.store)
     mounted = mounted_apis(services)
-    enabled = known_apis("enabled_apis", CONF.api.enabled_apis, APIS)
+    enabled = known_apis("enabled_apis", CONF.api.enabled_apis, registry.apis())
+    forwarded = registry.per_site_apis().intersection(enabled)
     apis = [one for _, one in mounted]
     for _, one in mounted:
         one.is_enabled = one.name in enabled
-    aws_apis = known_apis("[aws] apis", CONF.aws.apis, routing.REQUIRED_APIS)
-    aws = routing.Router(services, [name for name in aws_apis if routing.REQUIRED_APIS[name] in enabled])
+    aws_apis = known_apis("[aws] apis", CONF.aws.apis, registry.aws_apis())
+    aws = routing.Router(services, [name for name in aws_apis if registry.aws_apis()[name].requires in enabled])
 
     def application(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         path: str = environ["PATH_INFO"]
         environ["nova0.apis"] = apis
         if api := aws.api_of(environ):
             return aws.serve(api, environ, start_response)
-        if path.startswith("/cells/") and (found := regions.PATH.fullmatch(path)) and found["api"] in enabled:
+        if path.startswith("/cells/") and (found := regions.PATH.fullmatch(path)) and found["api"] in forwarded:
             return regions.serve(services, found, environ, start_response)
         for mount, app in mounted:
             if path == mount or path.startswith(mount + "/"):
-                if not mount and aws.names_a_bucket(environ):
-                    return aws.serve("s3", environ, start_response)
+                if not mount and (api := aws.api_of_unsigned(environ)):
+                    return aws.serve(api, environ, start_response)
                 environ["SCRIPT_NAME"], environ["PATH_INFO"] = mount, path[len(mount) :] or "/"
                 return app(environ, start_response)
         return mounted[-1][1](environ, start_response)

@@ -17,6 +17,7 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.store import Store
 from nova0.controller.errors import ApiError
 from nova0.controller.identity.access import unauthorized
+from nova0.controller.specs import registry
 
 if TYPE_CHECKING:
     from nova0.controller.api.request import Request
@@ -42,7 +43,7 @@ def check_access_rules(identity: Identity, service: str, method: str, path: str,
     leave out the name of the service, with which ours begins."""
     rules = identity.credential.access_rules if identity.credential else []
     paths = {path, path.removeprefix(f"/{service}")}
-    named = ("volume", "volumev3", "block-storage") if service == "volume" else (service,)
+    named = (service, *registry.apis()[service].aliases)
     ours = (rule for rule in rules if rule["service"] in named and rule["method"] == method)
     if rules and not any(_fits(rule["path"], one) for rule in ours for one in paths):
         raise unauthorized(

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import Any
 
 from nova0.controller.errors import ApiError
+from nova0.controller.specs import registry
 
 Shape = Callable[[ApiError], dict[str, Any]]
 
@@ -62,12 +63,6 @@ def placement_shape(error: ApiError) -> dict[str, Any]:
     return {"errors": [{"status": error.code, "title": error.title, "detail": error.message} | error.data]}
 
 
-SHAPES: dict[str, Shape] = {
-    "compute": compute_shape,
-    "identity": identity_shape,
-    "network": network_shape,
-    "image": identity_shape,  # nested: the image client looks for `message` one level down
-    "mesh": mesh_shape,
-    "placement": placement_shape,
-    "volume": compute_shape,
-}
+def shape_of(api: str) -> Shape:
+    """Return the function that formats the errors of an API."""
+    return registry.resolve(registry.apis()[api].error_body)

@@ -13,9 +13,10 @@ import msgspec
 from gevent.event import Event
 from gevent.pool import Group
 
-from nova0.controller.api.error_bodies import SHAPES
+from nova0.controller.api.error_bodies import shape_of
 from nova0.controller.api.http import connections, request_ids
 from nova0.controller.errors import ApiError
+from nova0.controller.specs import registry
 from nova0.controller.testing.faults import BY_ORDER, Faults
 
 OWN_CALLS = "/nova0/v1/testing/"  # which get no fault
@@ -36,7 +37,7 @@ class Gate:
     def __call__(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         path, connection = environ["PATH_INFO"].rstrip("/"), connections.of(environ)
         first = path[1:].partition("/")[0]
-        service = first if first in SHAPES else "compute"
+        service = first if first in registry.apis() else "compute"
         environ["nova0.request_id"] = request_ids.new()
         self._listening.discard(connection)
         while not self._open.is_set():
@@ -50,7 +51,7 @@ class Gate:
             raise answer
         if not isinstance(answer, ApiError):
             return answer
-        body = msgspec.json.encode(SHAPES[service](answer))
+        body = msgspec.json.encode(shape_of(service)(answer))
         headers = {"Content-Type": "application/json", "Content-Length": str(len(body))} | answer.headers
         ids = request_ids.headers(service, environ["nova0.request_id"])
         start_response(f"{answer.code} {answer.title}", [*headers.items(), *ids])

@@ -6,6 +6,7 @@ Nothing of what a resource means may enter; nothing here touches the mesh.
 from __future__ import annotations
 
 import logging
+import re
 import time
 from collections.abc import Callable, Iterable
 from functools import cached_property
@@ -18,7 +19,7 @@ import msgspec
 from nova0 import log
 from nova0.controller.api import authentication, microversion, unimplemented
 from nova0.controller.api.cells import servers as cell_servers
-from nova0.controller.api.error_bodies import SHAPES
+from nova0.controller.api.error_bodies import shape_of
 from nova0.controller.api.http import bodies, connections, request_ids
 from nova0.controller.api.microversion import MINIMUM, Version
 from nova0.controller.api.request import Answer, Query, Request
@@ -34,6 +35,8 @@ from nova0.controller.errors import ApiError
 from nova0.controller.formats import validation
 from nova0.controller.servers.instances import ServerInCell, UnknownServer
 from nova0.controller.services import Services
+from nova0.controller.specs import registry
+from nova0.controller.specs.model import Api, Mount
 from nova0.system import atomic_file, cooperative
 from nova0.trace import propagation
 
@@ -48,27 +51,14 @@ DISK_FULL = (
 
 
 class Service:
-    """`name` is a key of errors.SHAPES; `mount` the path before every route (/v2.1, /identity/v3 ...).
+    """Dispatches the requests below one mount of an API."""
 
-    `versioned`: negotiates compute microversions. `legacy`: has none and drops unknown body fields.
-    `project_in_path`: routes answer under /<project id>/ too.
-    """
-
-    def __init__(
-        self,
-        name: str,
-        mount: str,
-        routes: Routes,
-        services: Services,
-        tokens: Tokens,
-        *,
-        versioned: bool = False,
-        legacy: bool = False,
-        project_in_path: bool = False,
-    ) -> None:
-        self.name, self.mount, self.services, self.tokens = name, mount, services, tokens
-        self.versioned, self.legacy, self.project_in_path = versioned, legacy, project_in_path
-        self.shape, self.is_enabled = SHAPES[name], True
+    def __init__(self, api: Api, mount: Mount, routes: Routes, services: Services, tokens: Tokens) -> None:
+        self.api, self.name, self.mount, self.services, self.tokens = api, api.name, mount.path, services, tokens
+        self.microversions = registry.resolve(mount.microversions) if mount.microversions else None
+        self.versioned = self.microversions is microversion  # A subclass negotiates any other microversions.
+        self.legacy, self.project_in_path = mount.is_legacy, mount.project_in_path
+        self.shape, self.is_enabled = shape_of(api.name), True
         self._routes = routes
 
     @cached_property
@@ -153,14 +143,12 @@ class Service:
     def _read_path(self, environ: dict[str, Any]) -> None:
         """No slash at the end; a project id before the collection is taken out and kept."""
         path = "/" + environ["PATH_INFO"].strip("/")
-        if self.name == "network" and "/tags/" not in path:  # A tag may itself end in ".json".
+        if self.api.assumes_json and "/tags/" not in path:  # A tag may itself end in ".json".
             path = path.removesuffix(".json")
         environ["nova0.path"] = (self.mount + path).rstrip("/")
-        in_place_of_id = path.endswith(("/os-simple-tenant-usage", "/os-volumes"))
-        in_place_of_id |= self.name == "image" and path != "/"
-        in_place_of_id |= path.endswith(("/images", "/os-security-groups")) and environ["REQUEST_METHOD"] == "DELETE"
-        in_place_of_id |= self.name == "volume" and path == "/volumes" and environ["REQUEST_METHOD"] != "POST"
-        if in_place_of_id and environ["PATH_INFO"].endswith("/"):
+        if environ["PATH_INFO"].endswith("/") and re.fullmatch(
+            self.api.empty_id, f"{environ['REQUEST_METHOD']} {path}"
+        ):
             return  # an empty id, which is no project's and no image's
         first, _, rest = path[1:].partition("/")
         if self.project_in_path and first and first not in self._collections and rest:
@@ -224,7 +212,7 @@ class Service:
         body = None
         if not offered[0].raw and environ["REQUEST_METHOD"] not in ("GET", "HEAD", "DELETE"):
             most = bodies.PUBLIC_MOST_BYTES if open_to_all else bodies.JSON_MOST_BYTES
-            if self.name == "network" and not environ.get("CONTENT_TYPE"):
+            if self.api.assumes_json and not environ.get("CONTENT_TYPE"):
                 environ["CONTENT_TYPE"] = "application/json"
             body = bodies.read_json(environ, offered[0].content_types, most)
         chosen, value = _choose(offered, body)
@@ -282,7 +270,7 @@ class Service:
             return value
         if value is None and chosen.action is None:
             raise ApiError(400, "This request needs a JSON body.", kind="HTTPBadRequest")
-        validation.check(schema, value, legacy=self.legacy, brief=self.name in ("compute", "volume"))
+        validation.check(schema, value, legacy=self.legacy, brief=self.api.is_like_nova)
         return value
 
     def _checked_query(self, chosen: Route, version: Version, text: str) -> Query:

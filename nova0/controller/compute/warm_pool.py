@@ -12,12 +12,12 @@ from msgspec.structs import replace
 
 from nova0.controller.conductor import instance_actions
 from nova0.controller.context import RequestContext
-from nova0.controller.db.base_table import Table, new_id, now, placeholders
+from nova0.controller.db.base_table import Table, new_id, now
 from nova0.controller.db.compute_tables import BackupPlanRow, HostRow, InstanceRow, spec_columns
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow
 from nova0.controller.db.operation_tables import OperationRow
-from nova0.controller.ec2.tables import RecordRow
 from nova0.controller.errors import BadRequest
+from nova0.controller.hooks import Hook
 from nova0.controller.network import facade as networks
 from nova0.controller.network import groups
 from nova0.controller.network.allocation import subnets_of
@@ -29,6 +29,9 @@ from nova0.objects import instant
 from nova0.objects.instance import TRUE_WORDS
 from nova0.objects.server_spec import ServerSpec
 from nova0.objects.states import TaskState, VmState
+
+# It returns whether a higher service has data about a spare or its ports, which a new server must not inherit.
+REFERS_TO_SPARE: Hook[[InstanceRow, list[PortRow]], bool] = Hook("refers_to_spare")
 
 REFILL_DELAY_S = 2.0  # The server that took a spare gets the host's CPUs first.
 # A spare stays in the pool while a row of one of these tables refers to it or to one of its ports.
@@ -133,7 +136,7 @@ def _fits(spare: InstanceRow, spec: ServerSpec) -> bool:
         return False
     ids = {"server_id": [spare.uuid], "port_id": [port.id for port in ports]}
     is_used = any(table.where(f"{column} = ? LIMIT 1", id) for table, column in REFERENCES for id in ids[column])
-    return not is_used and not _has_ec2_records(spare, ports)
+    return not is_used and not any(REFERS_TO_SPARE.each(spare, ports))
 
 
 def _is_like_new(port: PortRow, spare: InstanceRow, group_ids: set[str]) -> bool:
@@ -149,9 +152,3 @@ def _is_like_new(port: PortRow, spare: InstanceRow, group_ids: set[str]) -> bool
     kind_of = {one.id: one.id if ipv6.is_automatic(one) else str(one.ip_version) for one in subnets_of(port.network_id)}
     held = [kind_of.get(one.subnet_id, "") for one in FixedAddressRow.where("port_id = ?", port.id)]
     return sorted(held) == sorted(set(kind_of.values()))
-
-
-def _has_ec2_records(spare: InstanceRow, ports: list[PortRow]) -> bool:
-    """Return whether the EC2 API has tags or attributes for the spare or its ports."""
-    ids = [f"i-{spare.id:08x}", *(f"eni-{port.id.replace('-', '')[:17]}" for port in ports)]  # See ec2/kinds.py.
-    return bool(RecordRow.where(f"project_id = ? AND id IN {placeholders(len(ids))}", spare.project_id, *ids))

@@ -13,6 +13,7 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.notifications.payloads import Payload
+from nova0.controller.specs import registry
 from nova0.objects.states import PowerState, TaskState, VmState
 from nova0.system import plugins
 
@@ -137,20 +138,14 @@ class Kind(BaseKind):
         return "InstanceActionPayload", "1.8", {}
 
 
-PACKAGES = (
-    "nova0.controller.compute.operations",
-    "nova0.controller.volume.operations",
-    "nova0.controller.workflows",
-    "nova0.controller.cells.operations",
-    "nova0.controller.image.operations",
-)
 FALLBACKS: dict[str, type[BaseKind]] = {}  # By subject kind: the hooks for operations that this version does not know.
 
 
 @cache
 def known() -> dict[str, type[Any]]:
     """Return the class of every operation, by its kind."""
-    return {kind.kind: kind for package in PACKAGES for module in plugins.modules(package) for kind in _of(module)}
+    packages = [f"nova0.controller.{package}" for spec in registry.specs() for package in spec.operations]
+    return {kind.kind: kind for package in packages for module in plugins.modules(package) for kind in _of(module)}
 
 
 def server_kinds() -> dict[str, type[Kind]]:

@@ -17,7 +17,7 @@ import peewee
 from nova0.controller.db.changes.publication import Publication, publish_rows
 from nova0.controller.db.sql.connection import DATABASE, CurrentConnection, Result
 from nova0.controller.db.store import changes_wanted
-from nova0.system import plugins
+from nova0.controller.specs import registry
 
 LOG = logging.getLogger(__name__)
 _NON_FINITE_FLOAT = re.compile(rb"\xcb[\x7f\xff][\xf0-\xff]")  # This starts a float 64 with all exponent bits set.
@@ -320,11 +320,8 @@ def now() -> float:
 
 
 def declared() -> list[type[Table]]:
-    """Every table there is, for who compares the schema with the code: those of `db` and those that stand in the file
-    of their resource."""
-    packages = (
-        "db api.network cells compute.consoles ec2 network network.routing network.wireguard pki placement s3 volume"
-    )
-    for package in packages.split():
-        list(plugins.modules(f"nova0.controller.{package}"))
+    """Import and return the tables of all services."""
+    for spec in registry.specs():
+        for module in spec.tables:
+            registry.resolve(module)
     return [table for table in Table.__subclasses__() if table.__module__.startswith("nova0.")]

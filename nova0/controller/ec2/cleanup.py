@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from pathlib import Path
 
 from nova0.controller.caller import Caller, transactional
 from nova0.controller.context import RequestContext
@@ -17,7 +18,7 @@ from nova0.controller.ec2.tables import RecordRow
 TOKEN_LIFETIME_S = 86_400
 
 
-def sweep(store: Store) -> None:
+def sweep(store: Store, state_dir: Path | None = None) -> None:
     """Remove old client tokens, and the records of resources that were deleted through another API."""
     for (project_id,) in store.read(lambda: DATABASE.rows("SELECT DISTINCT project_id FROM ec2_record")):
         stale = store.read(partial(_stale, project_id))  # IDs are never reused, so these stay stale.

@@ -6,23 +6,17 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from nova0.controller.cells import topology
 from nova0.controller.db.identity_tables import CatalogServiceRow, EndpointRow, RegionRow
+from nova0.controller.hooks import Hook
+from nova0.controller.identity.spec import SPEC
 from nova0.controller.services import Services
+from nova0.controller.specs import registry
 from nova0.controller.specs.catalog_ids import id_of
+from nova0.controller.specs.model import Catalog, Cells, ServiceSpec
+from nova0.objects.cell import Site
 
-# (type, name, path under the public address)
-SERVICES = (
-    ("identity", "keystone", "/identity"),
-    ("compute", "nova", "/v2.1"),
-    ("image", "glance", "/image"),
-    ("network", "neutron", "/network"),
-    ("placement", "placement", "/placement"),
-    ("block-storage", "cinder", "/volume/v3"),
-    ("volumev3", "cinderv3", "/volume/v3"),  # the same, by the name that older clients look for
-)
+SITES: Hook[[], list[Site]] = Hook("sites")
 INTERFACES = ("public", "internal", "admin")
-_OF_SITES = ("network", "block-storage", "volumev3")
 
 PLACEHOLDER = re.compile(r"[$%]\((project_id|tenant_id|user_id)\)s")  # in a URL
 
@@ -31,7 +25,7 @@ def regions(own: str) -> list[dict[str, Any]]:
     added = [_shown(row) for row in RegionRow.where("id != ? ORDER BY id", own)]
     cells = [
         {"id": site.path, "description": f"Cell {site.path}", "parent_region_id": site.path.rpartition("/")[0] or own}
-        for site in topology.sites_below()
+        for site in SITES.one()
         if all(site.path != one["id"] for one in added)
     ]
     return [{"id": own, "description": "", "parent_region_id": None}, *cells, *added]
@@ -39,43 +33,52 @@ def regions(own: str) -> list[dict[str, Any]]:
 
 def services() -> list[dict[str, Any]]:
     own = [
-        {"id": id_of(kind), "type": kind, "name": name, "enabled": True, "description": f"nova0 {kind} service"}
-        for kind, name, _ in SERVICES
+        {
+            "id": id_of(one.type),
+            "type": one.type,
+            "name": one.name,
+            "enabled": True,
+            "description": f"nova0 {one.type} service",
+        }
+        for _, one in _built_in()
     ]
     return own + [_shown(row) for row in CatalogServiceRow.where("TRUE ORDER BY type, id")]
 
 
 def endpoints(ours: Services) -> list[dict[str, Any]]:
+    built_in = _built_in()
     own = [
         {
-            "id": id_of(kind, interface),
-            "service_id": id_of(kind),
+            "id": id_of(one.type, interface),
+            "service_id": id_of(one.type),
             "interface": interface,
             "region_id": ours.region,
-            "url": ours.url(path),
+            "url": ours.url(one.path) if one.path else ours.own_urls.get(spec.name, ours.url("")),
             "enabled": True,
         }
-        for kind, _, path in SERVICES
+        for spec, one in built_in
         for interface in INTERFACES
     ]
     added = [_shown(row) for row in EndpointRow.where("TRUE ORDER BY id")]
-    return [one | {"region": one["region_id"]} for one in own + _of_cells(ours) + added]
+    return [one | {"region": one["region_id"]} for one in own + _of_cells(ours, built_in) + added]
 
 
-def _of_cells(ours: Services) -> list[dict[str, Any]]:
-    """Return the public endpoints of each cell's region. Only networks and volumes differ from this cloud's region."""
+def _of_cells(ours: Services, built_in: list[tuple[ServiceSpec, Catalog]]) -> list[dict[str, Any]]:
+    """Return the public endpoints of each cell's region."""
     return [
         {
-            "id": id_of(kind, "public", site.path),
-            "service_id": id_of(kind),
+            "id": id_of(one.type, "public", site.path),
+            "service_id": id_of(one.type),
             "interface": "public",
             "region_id": site.path,
-            "url": ours.url(f"/cells/{site.path.replace('/', '/cells/')}{path}" if kind in _OF_SITES else path),
+            "url": ours.url(
+                f"/cells/{site.path.replace('/', '/cells/')}{one.path}" if spec.cells is Cells.PER_SITE else one.path
+            ),
             "enabled": True,
         }
-        for site in topology.sites_below()
-        for kind, _, path in SERVICES
-        if kind != "placement"
+        for site in SITES.one()
+        for spec, one in built_in
+        if spec.cells is not Cells.PARENT_ONLY
     ]
 
 
@@ -97,3 +100,10 @@ def catalog(ours: Services, user_id: str, project_id: str | None) -> list[dict[s
 
 def _shown(row: Any) -> dict[str, Any]:
     return row.extra | {name: value for name, value in row.__data__.items() if name != "extra"}
+
+
+def _built_in() -> list[tuple[ServiceSpec, Catalog]]:
+    """Return the declared entries, beginning with that of this service."""
+    added = {row.type for row in CatalogServiceRow.where("TRUE", names=("type",))}
+    specs = sorted(registry.specs(), key=lambda spec: (spec is not SPEC, bool(spec.loaded_for), spec.name))
+    return [(spec, one) for spec in specs for one in spec.catalog if not (one.is_fallback and one.type in added)]

@@ -6,8 +6,8 @@ from typing import Any
 
 from nova0.controller import errors
 from nova0.controller.network.resources import Resource, declared
+from nova0.controller.network.spec import SPEC
 from nova0.controller.quota.enforcement import effective_limits, exceeded
-from nova0.controller.quota.limits import NETWORK
 
 
 def defaults() -> dict[str, int]:
@@ -17,7 +17,7 @@ def defaults() -> dict[str, int]:
 
 def of_project(project_id: str) -> dict[str, int]:
     """Return the project's limits by resource name. -1 means unlimited."""
-    return effective_limits(defaults(), NETWORK, project_id)
+    return effective_limits(defaults(), SPEC.catalog_ids, project_id)
 
 
 def used(project_id: str, resource: Resource) -> int:

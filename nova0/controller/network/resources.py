@@ -19,6 +19,7 @@ from nova0.controller.db.network_tables import (
     SubnetRow,
 )
 from nova0.controller.network.routing.tables import FloatingIpRow, RouterRow
+from nova0.controller.network.spec import SPEC
 
 _REGISTRY: dict[str, Resource] = {}
 
@@ -59,24 +60,23 @@ def tables() -> dict[str, Any]:
     return {re.sub("[-_/]", " ", one.path): one.table for one in declared() if one.table is not None}
 
 
-ADDRESS_GROUP = Resource(
-    name="address_group", path="address-groups", title="Address group", table=AddressGroupRow, quota=10
+def _built_in(*, name: str, path: str, title: str, table: type[Table]) -> Resource:
+    quota = next((one.default for one in SPEC.quotas if one.name == name), None)
+    return Resource(name=name, path=path, title=title, table=table, quota=quota)
+
+
+ADDRESS_GROUP = _built_in(name="address_group", path="address-groups", title="Address group", table=AddressGroupRow)
+FLOATING_IP = _built_in(name="floatingip", path="floatingips", title="Floating IP", table=FloatingIpRow)
+NETWORK = _built_in(name="network", path="networks", title="Network", table=NetworkRow)
+PORT = _built_in(name="port", path="ports", title="Port", table=PortRow)
+QOS_POLICY = _built_in(name="policy", path="qos/policies", title="QoS policy", table=QosPolicyRow)
+RBAC_POLICY = _built_in(name="rbac_policy", path="rbac-policies", title="RBAC policy", table=RbacPolicyRow)
+ROUTER = _built_in(name="router", path="routers", title="Router", table=RouterRow)
+SECURITY_GROUP_RULE = _built_in(
+    name="security_group_rule", path="security-group-rules", title="Security group rule", table=SecurityGroupRuleRow
 )
-FLOATING_IP = Resource(name="floatingip", path="floatingips", title="Floating IP", table=FloatingIpRow, quota=50)
-NETWORK = Resource(name="network", path="networks", title="Network", table=NetworkRow, quota=100)
-PORT = Resource(name="port", path="ports", title="Port", table=PortRow, quota=500)
-QOS_POLICY = Resource(name="policy", path="qos/policies", title="QoS policy", table=QosPolicyRow)
-RBAC_POLICY = Resource(name="rbac_policy", path="rbac-policies", title="RBAC policy", table=RbacPolicyRow, quota=10)
-ROUTER = Resource(name="router", path="routers", title="Router", table=RouterRow, quota=10)
-SECURITY_GROUP_RULE = Resource(
-    name="security_group_rule",
-    path="security-group-rules",
-    title="Security group rule",
-    table=SecurityGroupRuleRow,
-    quota=100,
+SECURITY_GROUP = _built_in(
+    name="security_group", path="security-groups", title="Security group", table=SecurityGroupRow
 )
-SECURITY_GROUP = Resource(
-    name="security_group", path="security-groups", title="Security group", table=SecurityGroupRow, quota=10
-)
-SUBNET_POOL = Resource(name="subnetpool", path="subnetpools", title="Subnet pool", table=SubnetPoolRow, quota=100)
-SUBNET = Resource(name="subnet", path="subnets", title="Subnet", table=SubnetRow, quota=100)
+SUBNET_POOL = _built_in(name="subnetpool", path="subnetpools", title="Subnet pool", table=SubnetPoolRow)
+SUBNET = _built_in(name="subnet", path="subnets", title="Subnet", table=SubnetRow)

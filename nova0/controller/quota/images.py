@@ -11,15 +11,13 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from oslo_config import cfg
 from peewee import fn
 
-from nova0.config import CONF, declare
-from nova0.controller.db.compute_tables import QuotaRow
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.errors import ApiError
-from nova0.controller.quota.enforcement import UNLIMITED, effective_limits, exceeded
-from nova0.controller.quota.limits import IMAGE, set_limits
+from nova0.controller.quota import declared
+from nova0.controller.quota.enforcement import UNLIMITED, exceeded
+from nova0.controller.specs import registry
 
 MIB = 1 << 20
 COUNT, SIZE = "image_count_total", "image_size_total"
@@ -27,18 +25,6 @@ NUMBER, BYTES = "image_property_quota", "image_property_bytes"
 RESOURCES = (COUNT, SIZE, NUMBER, BYTES)
 LOOK_BYTES = 4 * MIB  # of unknown length, between two looks at what is left
 REMEDY = "Delete images, or ask an administrator to raise the quota (`nova0 image quota`)."
-
-declare(
-    [
-        cfg.IntOpt(COUNT, default=100, min=-1, help="Maximum images per project. -1: no limit."),
-        cfg.IntOpt(SIZE, default=102_400, min=-1, help="Maximum total image size per project, in MiB."),
-        cfg.IntOpt(NUMBER, default=128, min=-1, help="Maximum properties per image."),
-        cfg.IntOpt(
-            BYTES, default=65_536, min=-1, help="Maximum total size of an image's property names and values, in bytes."
-        ),
-    ],
-    group="quota",
-)
 
 
 class OverLimit(ApiError):
@@ -50,15 +36,7 @@ class OverLimit(ApiError):
 
 def limits_of(project_id: str) -> dict[str, int]:
     """Limits that hold for a project; -1 is no limit. Sizes in MiB, as they are configured."""
-    return effective_limits({name: int(CONF.quota[name]) for name in RESOURCES}, (IMAGE,), project_id)
-
-
-def change(project_id: str, wanted: dict[str, int | None]) -> dict[str, int]:
-    """Set some limits of a project, None: back to the default. Returns all."""
-    set_limits(project_id, {name: limit for name, limit in wanted.items() if limit is not None})
-    gone = [name for name, limit in wanted.items() if limit is None]
-    QuotaRow.delete().where(QuotaRow.project_id == project_id, QuotaRow.resource.in_(gone)).execute()
-    return limits_of(project_id)
+    return declared.limits_of(registry.named("image"), project_id)
 
 
 def used_by(project_id: str) -> dict[str, int]:

@@ -10,37 +10,15 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from oslo_config import cfg
-
-from nova0.config import CONF, declare
+from nova0.config import CONF
 from nova0.controller.db.compute_tables import KeypairRow, QuotaRow, UserQuotaRow
 from nova0.controller.db.sql.connection import DATABASE
-from nova0.controller.quota.enforcement import UNLIMITED, effective_limits
-from nova0.controller.specs.catalog_ids import id_of
+from nova0.controller.quota import declared
+from nova0.controller.quota.enforcement import UNLIMITED
+from nova0.controller.specs import registry
 
 CLASS = "default"  # project_id of rows that replace the configured defaults
 
-declare(
-    [
-        cfg.IntOpt("instances", default=10, min=-1, help="Maximum servers per project. -1: no limit."),
-        cfg.IntOpt("cores", default=20, min=-1, help="Maximum vCPUs per project."),
-        cfg.IntOpt("ram", default=50 * 1024, min=-1, help="Maximum server memory per project, in MiB."),
-        cfg.IntOpt("metadata_items", default=128, min=-1, help="Maximum metadata items per server."),
-        cfg.IntOpt(
-            "injected_files", default=5, min=-1, help="Maximum injected (personality) files, before microversion 2.57."
-        ),
-        cfg.IntOpt(
-            "injected_file_content_bytes", default=10 * 1024, min=-1, help="Maximum size of an injected file, in bytes."
-        ),
-        cfg.IntOpt(
-            "injected_file_path_bytes", default=255, min=-1, help="Maximum path length of an injected file, in bytes."
-        ),
-        cfg.IntOpt("key_pairs", default=100, min=-1, help="Maximum key pairs per user."),
-        cfg.IntOpt("server_groups", default=10, min=-1, help="Maximum server groups per project."),
-        cfg.IntOpt("server_group_members", default=10, min=-1, help="Maximum servers per server group."),
-    ],
-    group="quota",
-)
 
 _USED = """
     SELECT * FROM
@@ -56,37 +34,12 @@ _USED_BY_USER = _USED.format(
     user="AND user_id = ?", servers="AND EXISTS (SELECT 1 FROM instance WHERE uuid = instance_uuid AND user_id = ?)"
 )
 
-RESOURCES = (
-    "instances",
-    "cores",
-    "ram",
-    "metadata_items",
-    "injected_files",
-    "injected_file_content_bytes",
-    "injected_file_path_bytes",
-    "key_pairs",
-    "server_groups",
-    "server_group_members",
-)
+_SPEC = registry.named("compute")
+RESOURCES = tuple(one.name for one in _SPEC.quotas)
 NETWORK_RESOURCES = ("fixed_ips", "floating_ips", "security_groups", "security_group_rules")  # kept, without effect:
 # the network service has its own; old clients set and read them here
 COUNTED = ("instances", "cores", "ram", "server_groups")  # the fields of Used
 OF_USERS = (*COUNTED, "key_pairs")  # what a user's own quota may name
-COMPUTE, IMAGE = id_of("compute"), id_of("image")
-NETWORK, VOLUME = (id_of("network"),), (id_of("block-storage"), id_of("volumev3"))
-UNIFIED = {  # by service: our names of the resources of unified limits, where they differ
-    COMPUTE: {
-        "servers": "instances",
-        "class:VCPU": "cores",
-        "class:MEMORY_MB": "ram",
-        "server_metadata_items": "metadata_items",
-        "server_injected_files": "injected_files",
-        "server_injected_file_content_bytes": "injected_file_content_bytes",
-        "server_injected_file_path_bytes": "injected_file_path_bytes",
-        "server_key_pairs": "key_pairs",
-    },
-    **{service: {} for service in (IMAGE, *NETWORK, *VOLUME)},
-}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -115,15 +68,12 @@ def set_class_limits(name: str, limits: dict[str, int]) -> None:
 
 def limits_of(project_id: str, names: Iterable[str] = RESOURCES) -> dict[str, int]:
     """Return a project's limits, with at least those in `names`. The value -1 means no limit."""
-    return effective_limits(_configured(names), (COMPUTE,), project_id, UNIFIED[COMPUTE])
+    return declared.limits_of(_SPEC, project_id, _configured(names))
 
 
 def set_limits(project_id: str, limits: dict[str, int]) -> None:
     """Write some limits of a project, or of the class "default"."""
-    for resource, hard_limit in limits.items():
-        QuotaRow.insert(project_id=project_id, resource=resource, hard_limit=hard_limit).on_conflict(
-            conflict_target=[QuotaRow.project_id, QuotaRow.resource], update={QuotaRow.hard_limit: hard_limit}
-        ).execute()
+    declared.change(project_id, limits)
 
 
 def of_user(project_id: str, user_id: str) -> dict[str, int]:

@@ -18,8 +18,6 @@ import msgspec
 from nova0.controller.db.compute_tables import BackupPlanRow, InstanceRow, ServerGroupRow
 from nova0.controller.db.network_tables import PortRow
 from nova0.controller.db.sql.connection import Connection
-from nova0.controller.ec2 import kinds
-from nova0.controller.ec2.tables import RecordRow
 from nova0.controller.network.exposure import ExposedPortRow
 from nova0.controller.servers.instances import is_spare
 from nova0.controller.volume.encryption import keys
@@ -106,6 +104,8 @@ def update(state_dir: Path, added: dict[str, Details], removed: Collection[str] 
 def restore_relations(id: str, details: Details) -> None:
     """Give an adopted resource its EC2 records and its place in server groups. Call this in a transaction."""
     for record in details.ec2_records:
+        from nova0.controller.ec2.tables import RecordRow  # A controller loads EC2 only when it is used.
+
         RecordRow.put(**record)
     for group_id in details.server_groups:
         if (group := ServerGroupRow.one("uuid", group_id)) and id not in group.members:
@@ -114,6 +114,8 @@ def restore_relations(id: str, details: Details) -> None:
 
 def _records_by_resource() -> dict[tuple[str, str], list[dict[str, Any]]]:
     """Index the EC2 records by project and EC2 ID. A client token belongs to each resource that its result names."""
+    from nova0.controller.ec2.tables import RecordRow
+
     found = defaultdict(list)
     for row in RecordRow.where("TRUE"):
         for id in set(_EC2_ID.findall(msgspec.json.encode(row.data).decode())) if row.kind == "token" else [row.id]:
@@ -122,6 +124,8 @@ def _records_by_resource() -> dict[tuple[str, str], list[dict[str, Any]]]:
 
 
 def _of_server(row: InstanceRow, records: dict[tuple[str, str], list[dict[str, Any]]], groups: set[str]) -> Details:
+    from nova0.controller.ec2 import kinds
+
     ports = PortRow.where("device_id = ?", row.uuid)
     ec2_ids = [kinds.instance_id(row), *(kinds.INTERFACE.id_of(port.id) for port in ports)]
     member_of = {one.uuid for one in ServerGroupRow.where("project_id = ?", row.project_id) if row.uuid in one.members}
@@ -144,6 +148,8 @@ def _of_server(row: InstanceRow, records: dict[tuple[str, str], list[dict[str, A
 
 
 def _of_volume(row: VolumeRow, records: dict[tuple[str, str], list[dict[str, Any]]]) -> Details:
+    from nova0.controller.ec2 import kinds
+
     lost = {
         "snapshots": VolumeSnapshotRow.where("volume_id = ?", row.id),
         "backup plans": BackupPlanRow.where("volume_id = ?", row.id),

@@ -6,10 +6,11 @@ from nova0.controller.auth import expiry
 from nova0.controller.caller import Caller
 from nova0.controller.db.identity_tables import DomainRow, ProjectRow
 from nova0.controller.errors import ApiError, AwsError
+from nova0.controller.s3.spec import SPEC
 from nova0.controller.s3.tables import BucketRow
 
 READ, WRITE, DELETE = "s3 GET", "s3 PUT", "s3 DELETE"  # The names of these calls in policy_file.
-CALLS = {READ: "reader", WRITE: "member", DELETE: "member"}
+CALLS = SPEC.calls
 
 
 def find(name: str) -> BucketRow:

@@ -11,9 +11,9 @@ from msgspec import structs
 from nova0.controller.caller import Caller, transactional
 from nova0.controller.errors import AwsError
 from nova0.controller.s3 import access, buckets, files, quotas
+from nova0.controller.s3.spec import MAX_KEY_BYTES
 from nova0.controller.s3.tables import Attributes, BucketRow, FileRow, ObjectRow
 
-MAX_KEY_BYTES = 1024
 MAX_FILE_BYTES = 5 << 30
 MAX_TAGS = 10
 OPEN_ATTEMPTS = 5

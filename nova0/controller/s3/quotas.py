@@ -2,35 +2,23 @@
 
 from __future__ import annotations
 
-from oslo_config import cfg
-
-from nova0.config import CONF, declare
 from nova0.controller.caller import Caller, service_call, transactional
-from nova0.controller.db.compute_tables import QuotaRow
 from nova0.controller.db.identity_tables import ProjectRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.errors import AwsError, Forbidden
 from nova0.controller.identity.rows import get_row
-from nova0.controller.quota.enforcement import effective_limits, exceeded
-from nova0.controller.quota.limits import set_limits
+from nova0.controller.quota import declared
+from nova0.controller.quota.enforcement import exceeded
+from nova0.controller.s3.spec import SPEC
 
 MIB = 1 << 20
 BUCKETS, OBJECTS, SIZE = RESOURCES = ("s3_buckets", "s3_objects", "s3_size_mb")
 _USAGE = "SELECT count(*), coalesce(sum(objects), 0), coalesce(sum(size), 0) FROM s3_bucket WHERE project_id = ?"
 
-declare(
-    [
-        cfg.IntOpt(BUCKETS, default=100, min=-1, help="Maximum S3 buckets per project. -1: no limit."),
-        cfg.IntOpt(OBJECTS, default=1_000_000, min=-1, help="Maximum S3 objects per project."),
-        cfg.IntOpt(SIZE, default=102_400, min=-1, help="Maximum total size of a project's S3 objects, in MiB."),
-    ],
-    group="quota",
-)
-
 
 def check(project_id: str, *, buckets: int = 0, objects: int = 0, size: int = 0) -> None:
     """Raise AwsError if these additions exceed a limit. `size` is in bytes. Call it inside a transaction."""
-    limits = _limits(project_id)
+    limits = declared.limits_of(SPEC, project_id)
     wanted = {BUCKETS: buckets, OBJECTS: objects, SIZE: size}
     for over in exceeded(limits | {SIZE: limits[SIZE] * MIB}, wanted, lambda: _usage(project_id)):
         message = f"The project's quota {over.resource} is {limits[over.resource]}. An administrator can raise it."
@@ -51,20 +39,14 @@ def get(caller: Caller, project_id: str) -> dict[str, dict[str, int]]:
 @transactional
 def update(caller: Caller, project_id: str, limits: dict[str, int | None]) -> dict[str, dict[str, int]]:
     """Set some of a project's limits. None restores the configured default."""
-    set_limits(project_id, {name: limit for name, limit in limits.items() if limit is not None})
-    defaults = [name for name, limit in limits.items() if limit is None]
-    QuotaRow.delete().where(QuotaRow.project_id == project_id, QuotaRow.resource.in_(defaults)).execute()
+    declared.change(project_id, limits)
     return _describe(project_id)
 
 
 def _describe(project_id: str) -> dict[str, dict[str, int]]:
     get_row(ProjectRow, project_id, "project")
     used = _usage(project_id)
-    return {"limits": _limits(project_id), "used": used | {SIZE: -(-used[SIZE] // MIB)}}
-
-
-def _limits(project_id: str) -> dict[str, int]:
-    return effective_limits({name: int(CONF.quota[name]) for name in RESOURCES}, (), project_id)
+    return {"limits": declared.limits_of(SPEC, project_id), "used": used | {SIZE: -(-used[SIZE] // MIB)}}
 
 
 def _usage(project_id: str) -> dict[str, int]:

@@ -8,15 +8,17 @@ from typing import Any, NamedTuple
 import msgspec
 
 from nova0.controller.db.compute_tables import ClaimRow, InstanceRow, ServerGroupRow
+from nova0.controller.hooks import Hook
 from nova0.controller.numbers import whole
 from nova0.controller.scheduler.hosts.host_view import PCI, STANDARD, Taken
 from nova0.controller.scheduler.network_needs import Needs, of_server
 from nova0.controller.scheduler.values.hints import as_list
-from nova0.controller.volume import attachments
 from nova0.objects import capabilities, nodes, numa
 from nova0.objects.flavor import Flavor
 from nova0.objects.pci import requested as pci_devices
 from nova0.objects.server_spec import ServerSpec
+
+_ATTACHED_VOLUMES: Hook[[str], list[object]] = Hook("attached_volumes")
 
 _MOST = 2**31 - 1  # of anything a flavor asks for
 
@@ -65,7 +67,7 @@ class Request(ServerSpec, frozen=True, kw_only=True, dict=True, gc=True):
             tried=tried,
             group=group_of(row.uuid, row.spec.hints),
             needs=of_server(row),
-            has_volumes=row.launched_at is not None and bool(attachments.of_server(row.uuid)),
+            has_volumes=row.launched_at is not None and bool(_ATTACHED_VOLUMES.one(row.uuid)),
         )
 
     @cached_property

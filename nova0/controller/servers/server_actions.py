@@ -15,11 +15,14 @@ from nova0.controller.db.base_table import new_id, now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import BadRequest, Conflict, Forbidden
+from nova0.controller.hooks import Hook
 from nova0.controller.quota import check as quota
 from nova0.controller.servers import driver_support, instances, preconditions
-from nova0.controller.volume.migration import holds
 from nova0.objects import instant
 from nova0.objects.states import VmState
+
+# It receives the operation's kind, the task's name and the server's ID, and raises Conflict to refuse the task.
+BEFORE_TASK: Hook[[str, str, str], None] = Hook("before_server_task")
 
 MOST_QUEUED = 64  # operations on one server
 
@@ -47,7 +50,7 @@ def begin_task(
     if task.state is None and len(unfinished(uuid)) >= MOST_QUEUED:
         raise Conflict(f"Instance {uuid} has {MOST_QUEUED} operations waiting. Retry when they have finished.")
     driver_support.require_for(row, kind)
-    holds.refuse_server_task(kind, task.name, uuid)
+    BEFORE_TASK.each(kind, task.name, uuid)
     if task.service_version:
         preconditions.all_hosts_have(task.service_version, f"'{task.name}'")
     if task.quota:

@@ -7,40 +7,20 @@ from __future__ import annotations
 
 from collections import Counter
 
-from oslo_config import cfg
-
-from nova0.config import CONF, declare
 from nova0.controller.db.compute_tables import QuotaRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.errors import ApiError
+from nova0.controller.quota import declared
 from nova0.controller.quota.enforcement import UNLIMITED, effective_limits, exceeded
-from nova0.controller.quota.limits import VOLUME
 from nova0.controller.volume import types
+from nova0.controller.volume.spec import SPEC
 from nova0.controller.volume.tables import NO_PROJECT
 from nova0.controller.volume.type_tables import VolumeTypeRow
 
 COUNTED = ("volumes", "snapshots", "gigabytes")  # also of each type
-CONFIGURED = (*COUNTED, "per_volume_gigabytes", "backups", "backup_gigabytes")
+CONFIGURED = tuple(one.name for one in SPEC.quotas)
 UNBUILT = {"groups": 10}  # clients read and set them; none can be made
 
-declare(
-    [
-        cfg.IntOpt("volumes", default=10, min=-1, help="Maximum volumes per project."),
-        cfg.IntOpt("snapshots", default=10, min=-1, help="Maximum volume snapshots per project."),
-        cfg.IntOpt(
-            "gigabytes", default=1000, min=-1, help="Maximum total size of volumes and snapshots per project, in GiB."
-        ),
-        cfg.IntOpt("per_volume_gigabytes", default=-1, min=-1, help="Maximum size of one volume, in GiB."),
-        cfg.IntOpt("backups", default=10, min=-1, help="Maximum volume backups per project."),
-        cfg.IntOpt(
-            "backup_gigabytes",
-            default=1000,
-            min=-1,
-            help="Maximum total size of backups per project, in GiB. Each counts as the full size of its volume.",
-        ),
-    ],
-    group="quota",
-)
 
 _USED = """
     SELECT 'volumes', type_id, count(*), sum(size_gb) FROM volume WHERE project_id = ? GROUP BY type_id
@@ -71,8 +51,8 @@ def resources(rows: list[VolumeTypeRow] | None = None) -> dict[str, str]:
 def limits_of(owner: str, kept_as: dict[str, str] | None = None) -> dict[str, int]:
     """Return the limits of a project or a quota class, under the names that the API shows."""
     kept_as = kept_as or resources()
-    configured = UNBUILT | {name: int(CONF.quota[name]) for name in CONFIGURED}
-    found = effective_limits(dict.fromkeys(kept_as.values(), UNLIMITED) | configured, VOLUME, owner, kept_as)
+    configured = UNBUILT | declared.defaults(SPEC)
+    found = effective_limits(dict.fromkeys(kept_as.values(), UNLIMITED) | configured, SPEC.catalog_ids, owner, kept_as)
     return {name: found[kept] for name, kept in kept_as.items()}
 
 

@@ -7,7 +7,6 @@ all requests while it is not attached to a leader of the same version.
 from __future__ import annotations
 
 import logging
-import re
 from collections.abc import Callable, Iterable
 from typing import Any
 
@@ -20,6 +19,7 @@ from nova0.controller.api.application import WsgiApp
 from nova0.controller.db.backends.factory import open_store
 from nova0.controller.db.migrations import runner
 from nova0.controller.db.store import StoreUnavailable
+from nova0.controller.specs import registry
 from nova0.mesh.errors import MeshError
 from nova0.mesh.node import Node
 from nova0.mesh.surface import CONTROLLER
@@ -31,7 +31,6 @@ from nova0.rpcapi.replication import LeaderAPI
 LOG = logging.getLogger(__name__)
 RETRY_INTERVAL_S = 1.0
 DRAIN_S = 30.0  # Requests that are in progress when the leader changes can use the old connections this long.
-_LOCAL_PATH = re.compile(r"/(?:v2\.1|v2|identity|network|placement|volume)(?:/|\Z)")
 
 
 class ApiMachine:
@@ -55,7 +54,7 @@ class ApiMachine:
         )
         # A request without a token can be for an S3 bucket that has the name of an API.
         is_openstack = not is_signed and ("HTTP_X_AUTH_TOKEN" in environ or path == "/identity/v3/auth/tokens")
-        is_local = is_openstack and _LOCAL_PATH.match(path) and "/backups" not in path
+        is_local = is_openstack and _is_stateless(path)
         return (self._app if self._app and is_local else self._forward)(environ, start_response)
 
     def _attach_forever(self) -> None:
@@ -105,3 +104,10 @@ class _Leader:
 
     def start(self, epoch: int) -> None:
         self.epoch.set(int(epoch))
+
+
+def _is_stateless(path: str) -> bool:
+    """Return whether a request for this path can be served without the leader's data files."""
+    mounts = [one for api in registry.apis().values() for one in api.mounts if f"{path}/".startswith(f"{one.path}/")]
+    mount = max(mounts, key=lambda one: len(one.path), default=None)
+    return mount is not None and mount.is_stateless and not any(part in path for part in mount.stateful_parts)

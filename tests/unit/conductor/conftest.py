@@ -172,6 +172,7 @@ class Cloud:
         self.controller.engine._pool.kill()
         self.controller.networks.stop()
         self.controller.upkeep.stop()
+        self.controller.image_cleaner.stop()
         self.controller.metrics.stop()
         self.net.kill(self.bus)
 

@@ -5,11 +5,12 @@ from types import SimpleNamespace
 import pytest
 
 from nova0.controller.api import application
-from nova0.controller.api.resource import routes_of
 from nova0.controller.auth.policy import Policy, call_name
 from nova0.controller.caller import REQUIRED_ROLES, Caller, service_call
 from nova0.controller.context import RequestContext
 from nova0.controller.errors import ApiError, NotFound
+from nova0.controller.specs import registry
+from nova0.system import plugins
 
 
 @service_call("network POST /routers", needs="member", resource="router")
@@ -30,11 +31,14 @@ def caller_with(*roles, policy=None):
 
 
 def test_every_service_function_names_an_api_call_with_the_same_role():
+    for spec in registry.specs():
+        if spec.loaded_for:
+            list(plugins.modules(f"nova0.controller.{spec.name}"))
     routes = {
         (call_name(name, route.method, route.path, route.action), route.needs)
-        for name, packages in application.APIS.items()
-        for package in packages
-        for route in routes_of(package)
+        for name, api in registry.apis().items()
+        for mount in api.mounts
+        for route in application.routes_at(mount)
     }
     assert sorted(REQUIRED_ROLES - routes) == []
 

@@ -2,32 +2,31 @@
 
 from __future__ import annotations
 
-import importlib
 import re
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
+from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
+from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import StoreUnavailable
-from nova0.controller.s3 import buckets
-from nova0.controller.s3.tables import BucketRow
 from nova0.controller.services import Services
+from nova0.controller.specs import registry
 
 OWN_PORT = "nova0.aws_port"  # This key of the WSGI environment names the API of a dedicated port.
 EC2_PATH = "/services/Cloud"
-REQUIRED_APIS = {"ec2": "compute", "s3": "image"}  # A process serves an AWS API only along with this one.
-_MODULES = {"ec2": "nova0.controller.api.aws.query", "s3": "nova0.controller.api.aws.s3.dispatch"}
+_BUCKET = "SELECT 1 FROM s3_bucket WHERE name = ?"
 _SCOPE = re.compile(r"(?:/|%2F)([a-z0-9-]{1,40})(?:/|%2F)aws4_request")
 
 declare(
     [
         cfg.ListOpt(
             "apis",
-            default=list(REQUIRED_APIS),
+            default=list(registry.aws_apis()),
             help="AWS APIs to serve. ec2 also needs compute in [api] enabled_apis, and s3 needs image.",
         ),
         cfg.StrOpt(
@@ -54,12 +53,12 @@ class Router:
         self._domains = sorted({*CONF.aws.s3_domains, urlsplit(services.public_url).hostname or ""}, key=len)[::-1]
 
     def api_of(self, environ: dict[str, Any]) -> str | None:
-        """Return "ec2" or "s3" if the request's signature, port, host or path shows that it is for that API."""
+        """Return the name of the AWS API that the request's signature, port, host or path selects, if any."""
         if "HTTP_X_AUTH_TOKEN" in environ and OWN_PORT not in environ:
             return None
         authorization, query = environ.get("HTTP_AUTHORIZATION", ""), environ.get("QUERY_STRING", "")
         if scope := _SCOPE.search(authorization) or _SCOPE.search(query):
-            return "s3" if scope[1] == "s3" else "ec2"
+            return scope[1] if scope[1] in registry.aws_apis() else "ec2"  # The Query protocol refuses the others.
         if authorization.startswith("AWS ") or ("AWSAccessKeyId=" in query and "Action=" not in query):
             return "s3"
         if OWN_PORT in environ:
@@ -80,18 +79,22 @@ class Router:
         is_signed = "HTTP_AUTHORIZATION" in environ or "Signature=" in environ.get("QUERY_STRING", "")
         return name if is_signed or OWN_PORT in environ or self._exists(name) else ""
 
-    def names_a_bucket(self, environ: dict[str, Any]) -> bool:
-        """Return whether an unsigned request, which matches no other API, is for an existing bucket."""
+    def api_of_unsigned(self, environ: dict[str, Any]) -> str | None:
+        """Return "s3" if an unsigned request, which matches no other API, is for an existing bucket."""
         is_possible = "s3" in self._enabled and "HTTP_X_AUTH_TOKEN" not in environ
-        return is_possible and self._exists(environ["PATH_INFO"][1:].partition("/")[0])
+        return "s3" if is_possible and self._exists(environ["PATH_INFO"][1:].partition("/")[0]) else None
 
     def serve(self, api: str, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         environ["nova0.disabled"] = api not in self._enabled
         environ["nova0.bucket"] = self.bucket_in_host(environ) if api == "s3" else ""
-        body: Iterable[bytes] = importlib.import_module(_MODULES[api]).serve(self._services, environ, start_response)
+        body: Iterable[bytes] = registry.resolve(registry.aws_apis()[api].module).serve(
+            self._services, environ, start_response
+        )
         return body
 
     def _exists(self, name: str) -> bool:
+        """Look up a bucket without importing S3, because any request for an unknown path comes here."""
         with suppress(StoreUnavailable):
-            return buckets.is_name(name) and self._services.store.read(lambda: BucketRow.one("name", name)) is not None
+            query = partial(self._services.store.read, lambda: DATABASE.rows(_BUCKET, (name,)))
+            return bool(re.fullmatch("[a-z0-9.-]{3,63}", name) and query())
         return False

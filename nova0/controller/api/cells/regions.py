@@ -1,4 +1,4 @@
-"""Serves the Network and Block Storage APIs of each cell under /cells/NAME, with this cloud's tokens."""
+"""Serves the per-site APIs of each cell under /cells/NAME, with this cloud's tokens."""
 
 from __future__ import annotations
 
@@ -12,12 +12,10 @@ import msgspec
 
 from nova0.controller.api import authentication
 from nova0.controller.api.cells import responses
-from nova0.controller.api.error_bodies import SHAPES
+from nova0.controller.api.error_bodies import shape_of
 from nova0.controller.api.http import bodies, connections, request_ids
 from nova0.controller.api.request import Answer
 from nova0.controller.api.service import Service
-from nova0.controller.api.versions import network as network_versions
-from nova0.controller.api.versions import volume as volume_versions
 from nova0.controller.auth.tokens import is_parent
 from nova0.controller.caller import Caller
 from nova0.controller.cells import paths, topology
@@ -27,8 +25,9 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.errors import ApiError, BadRequest, NotFound
 from nova0.controller.services import Services
+from nova0.controller.specs import registry
 
-PATH = re.compile(r"(?P<sites>(?:/cells/[a-z0-9-]{1,31}){1,8})/(?P<api>network|volume)(?P<rest>/.*)?")
+PATH = re.compile(r"(?P<sites>(?:/cells/[a-z0-9-]{1,31}){1,8})/(?P<api>[a-z0-9-]{1,40})(?P<rest>/.*)?")
 MAX_TARGET_BYTES = 8192
 _FORWARDED_HEADERS = {"HTTP_IF_MATCH": "If-Match", "HTTP_OPENSTACK_API_VERSION": "OpenStack-API-Version"}
 _METHODS = ("GET", "HEAD", "POST", "PUT", "DELETE")
@@ -42,9 +41,9 @@ def serve(
     try:
         answer = _answer(services, found, environ)
     except StoreUnavailable as error:
-        answer = Answer(SHAPES[api](ApiError(503, error.message)), 503)
+        answer = Answer(shape_of(api)(ApiError(503, error.message)), 503)
     except ApiError as error:
-        answer = Answer(SHAPES[api](error), error.code, error.headers)
+        answer = Answer(shape_of(api)(error), error.code, error.headers)
     status = HTTPStatus(answer.status or 200)
     body = msgspec.json.encode(answer.body) if isinstance(answer.body, dict) else b""
     headers = answer.headers | {"Content-Type": "application/json", "Content-Length": str(len(body))}
@@ -60,10 +59,9 @@ def _answer(services: Services, found: re.Match[str], environ: dict[str, Any]) -
         raise ApiError(414, f"The path and query must not exceed {MAX_TARGET_BYTES} bytes in total.")
     if method not in _METHODS:
         raise ApiError(405, f"The method {method} is not allowed for this resource.")
-    if rest.rstrip("/") in ("", "/v3") and method == "GET":  # Clients discover the version without a token.
-        if api == "network":
-            return Answer(network_versions.document(root))
-        return Answer(volume_versions.document(root), 200 if rest.strip("/") else 300)
+    versions = registry.apis()[api].cell_versions
+    if method == "GET" and versions and (answer := registry.resolve(versions)(root, rest.rstrip("/"))):
+        return answer  # Clients discover the version without a token.
     environ["nova0.path"] = f"/{api}{rest}".rstrip("/")
     identity = authentication.identify(environ, services.tokens, services.public_url, services.store)
     connections.of(environ).known = True

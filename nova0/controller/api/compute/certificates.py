@@ -6,15 +6,18 @@ from typing import Any
 
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
-from nova0.controller.pki import service
 
 
 @route("POST", "/os-certificates", needs="any", raw=True, returns={"certificate": object})
 def create(request: Request) -> dict[str, Any]:
+    from nova0.controller.pki import service
+
     issued = service.issue(request)
     return {"certificate": {"data": issued.certificate, "private_key": issued.private_key}}
 
 
 @route("GET", "/os-certificates/root", needs="any", returns={"certificate": object})
 def show_root(request: Request) -> dict[str, Any]:
+    from nova0.controller.pki import service
+
     return {"certificate": {"data": service.root(request), "private_key": None}}

@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 import uuid
 
+from nova0.controller.specs import registry
+
 _GLOBAL = re.compile(r"req-[0-9a-f]{8}-([0-9a-f]{4}-){3}[0-9a-f]{12}")
 
 
@@ -19,6 +21,6 @@ def global_id(sent: str | None) -> str:
 
 def headers(service: str, request_id: str) -> list[tuple[str, str]]:
     """The headers that carry the id, by service. Compute and Block Storage send the old one too."""
-    if service in ("compute", "volume"):
+    if (api := registry.apis().get(service)) and api.is_like_nova:
         return [("X-Compute-Request-Id", request_id), ("X-Openstack-Request-Id", request_id)]
     return [("X-Openstack-Request-Id", request_id)]

@@ -13,7 +13,7 @@ from nova0.controller.api import authentication
 from nova0.controller.api.http import connections
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
-from nova0.controller.db.changes.batch import ADMINS, EVERYONE, KINDS, seen
+from nova0.controller.db.changes.batch import ADMINS, EVERYONE, seen
 from nova0.controller.db.changes.feed import Source
 from nova0.controller.db.operation_tables import OutboxRow
 from nova0.controller.db.store import StoreUnavailable
@@ -21,6 +21,7 @@ from nova0.controller.errors import ApiError, BadRequest, Forbidden
 from nova0.controller.formats import validation as v
 from nova0.controller.notifications import outbox, payloads
 from nova0.controller.numbers import whole
+from nova0.controller.specs import registry
 
 LOOK_S = 0.25  # between two looks at the store, which all listeners of a process share
 KEEPALIVE_S = 15.0
@@ -88,10 +89,8 @@ class _Changes:
         context = request.context
         mine = [one for one in (EVERYONE, project_id, context.user_id) if one]
         self._audiences: dict[str, Collection[str]] = {
-            kind: [ADMINS]
-            if context.is_admin and not (project_id and kind in ("servers", "volumes", "metrics"))
-            else mine
-            for kind in KINDS
+            one.kind: [ADMINS] if context.is_admin and not (project_id and one.follows_project) else mine
+            for one in registry.events()
         }
         self._feed: Source | None = request.services.feed if v.truth(request.query.get("changes")) else None
         self._number = self._feed.after(None)[0] if self._feed else 0

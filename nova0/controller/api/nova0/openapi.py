@@ -15,18 +15,15 @@ from nova0.controller.api import microversion
 from nova0.controller.api.http import request_ids
 from nova0.controller.api.microversion import Version
 from nova0.controller.api.openapi.answers import JSON, Answers
-from nova0.controller.api.placement import service as placement
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import Route, at, route
 from nova0.controller.api.service import Service
-from nova0.controller.api.volume import service as volume
 from nova0.controller.errors import BadRequest
 from nova0.controller.formats import validation as v
+from nova0.controller.specs import registry
 from nova0.system import cooperative
 from nova0.system.threads import let_others
 
-# By mount: what has its MINIMUM and MAXIMUM.
-_VERSIONED = {"/v2.1": microversion, "/placement": placement, "/volume/v3": volume}
 _VERSION = v.TEXT | {"pattern": r"[1-9]\.(0|[1-9][0-9]{0,2})"}
 _VERSION_HEADER = "OpenStack-API-Version"
 _VARIABLE = re.compile(r"<([a-z_]{1,64})(?::re:([^>]{1,255})|:path)?>")
@@ -44,7 +41,7 @@ _DOCUMENT_RESPONSE = {
     "GET",
     "/openapi.json",
     needs="any",
-    query=dict.fromkeys(("compute", "placement", "volume"), _VERSION),
+    query={name: _VERSION for name, api in registry.apis().items() if any(one.microversions for one in api.mounts)},
     query_strict="2.1",
     returns=_DOCUMENT_RESPONSE,
 )
@@ -82,7 +79,7 @@ def _described(api: Service, version: Version) -> tuple[dict[str, Any], dict[str
 
 
 def _version(request: Request, api: Service) -> Version:
-    if (known := _VERSIONED.get(api.mount)) is None:
+    if (known := api.microversions) is None:
         return microversion.MINIMUM
     version = microversion.parse(request.query.get(api.name) or str(known.MAXIMUM))
     if not known.MINIMUM <= version <= known.MAXIMUM:
@@ -93,7 +90,7 @@ def _version(request: Request, api: Service) -> Version:
 def _headers(api: Service, version: Version) -> dict[str, Any]:
     """Those that every success has."""
     schemas = {name: {"type": "string"} for name, _ in request_ids.headers(api.name, "")}
-    if api.mount in _VERSIONED:
+    if api.microversions:
         schemas[_VERSION_HEADER] = {"const": f"{api.name} {version}"}
     return {name: {"required": True, "schema": schema} for name, schema in schemas.items()}
 
@@ -107,7 +104,7 @@ def _operation(api: Service, version: Version, routes: list[Route]) -> dict[str,
     ]
     query = at(first.query, version)["properties"]
     parameters += [{"in": "query", "name": name, "schema": _portable(one["items"])} for name, one in query.items()]
-    if api.mount in _VERSIONED:
+    if api.microversions:
         parameters.append({"in": "header", "name": _VERSION_HEADER} | _headers(api, version)[_VERSION_HEADER])
     made: dict[str, Any] = {
         "tags": [api.name],

@@ -5,7 +5,7 @@ from __future__ import annotations
 from http import HTTPStatus
 from typing import Any
 
-from nova0.controller.api.error_bodies import SHAPES
+from nova0.controller.api.error_bodies import shape_of
 from nova0.controller.api.microversion import Version
 from nova0.controller.api.openapi.shapes import NOTHING, Schema, any_of, responses, schema_of, with_members
 from nova0.controller.api.resource import Route
@@ -61,7 +61,7 @@ class Answers:
     def _error(self, status: int, others: list[Schema]) -> dict[str, Any]:
         """`others`: bodies that the route itself gives with that status."""
         error = ApiError(status, "")
-        shapes = [SHAPES[self._api.name](error)]
+        shapes = [shape_of(self._api.name)(error)]
         if status == 414:  # the server may refuse it before it knows the API
             shapes.append({"error": {"code": status, "message": ""}})
         schema = any_of([*map(_like, shapes), *others])

@@ -50,3 +50,6 @@ def one_version(name: str) -> Any:
         return {"version": _document(request.services.public_url.rstrip("/"), name, in_list=False)}
 
     return show
+
+
+CURRENT, LEGACY = one_version("v2.1").routes, one_version("v2.0").routes

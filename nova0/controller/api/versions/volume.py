@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api.request import Request
+from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.api.volume.service import MAXIMUM, MINIMUM
 
@@ -32,6 +32,11 @@ def document(root: str) -> dict[str, Any]:
         "media-types": [media],
     }
     return {"versions": [version]}
+
+
+def of_cell(root: str, path: str) -> Answer | None:
+    """Return the version list of a cell's API at the URL `root`, if `path` asks for it."""
+    return Answer(document(root), 200 if path else 300) if path in ("", "/v3") else None
 
 
 EVERY, ONE = vars(every_version)["routes"], vars(this_version)["routes"]  # both are at the root of a mount

@@ -10,10 +10,8 @@ from typing import Any
 
 from nova0.controller.api import microversion, resource
 from nova0.controller.api.microversion import Version
-from nova0.controller.api.service import Routes, Service
-from nova0.controller.auth.tokens import Tokens
+from nova0.controller.api.service import Service
 from nova0.controller.errors import ApiError
-from nova0.controller.services import Services
 
 MINIMUM = Version(3, 0)
 MAXIMUM = Version(3, 71)
@@ -23,9 +21,6 @@ route = partial(resource.route, since=str(MINIMUM), until="3.999")
 
 
 class VolumeService(Service):
-    def __init__(self, mount: str, routes: Routes, services: Services, tokens: Tokens) -> None:
-        super().__init__("volume", mount, routes, services, tokens, project_in_path=True)
-
     def _negotiate(self, environ: dict[str, Any], headers: list[tuple[str, str]]) -> None:
         headers.append(("Vary", "OpenStack-API-Version"))
         environ["nova0.version"] = _asked(environ.get("HTTP_OPENSTACK_API_VERSION", ""))

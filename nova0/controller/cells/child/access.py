@@ -26,6 +26,7 @@ from nova0.controller.db.operation_tables import FactRow
 from nova0.controller.db.store import Store, steady_now
 from nova0.controller.errors import Conflict, Forbidden, NotFound
 from nova0.controller.identity.parent_copies import ensure_domain
+from nova0.controller.specs import registry
 from nova0.objects.cell import MAX_DEPTH, Invitation, LinkRequest
 
 LOG = logging.getLogger(__name__)
@@ -33,8 +34,9 @@ INVITATION_LIFETIME_S = 3600
 INVITATION_FACT = "cell_invitation"
 _TOKEN = re.compile(r"([0-9a-f]{64})(?::([A-Za-z0-9._-]{1,128}):([A-Za-z0-9._-]{1,128}))?")
 # The parent cannot reach the Identity API or any other way to obtain a credential that would outlive its link.
-_MEMBER_PATHS = re.compile(
-    r"/(v2|v2\.1|nova0/v1)/servers/.|/nova0/v1/(tunnel|bandwidth)/|/image/v2/images/.|/network/|/volume/"
+_MEMBER_PATHS = (
+    *(f"/{api}/" for api in registry.per_site_apis()),
+    *(path for spec in registry.specs() for path in spec.parent_paths),
 )
 
 
@@ -112,7 +114,7 @@ def unlink(caller: Caller) -> None:
 def authenticate(store: Store, token: str, path: str) -> Identity:
     """Return the identity of a parent for a request to `path`. Raise TokenInvalid or Forbidden."""
     found = _TOKEN.fullmatch(token.removeprefix(TOKEN_PREFIX))
-    if found is None or not (path.startswith(f"{UPLINK}/") or (found[2] and _MEMBER_PATHS.match(path))):
+    if found is None or not (path.startswith(f"{UPLINK}/") or (found[2] and path.startswith(_MEMBER_PATHS))):
         raise TokenInvalid("a parent's credential is not valid for this request")
     return store.read(lambda: _identity(*found.groups(), path=path))
 

@@ -32,13 +32,20 @@ from nova0.controller.hosts import zones
 from nova0.controller.image import catalogue
 from nova0.controller.network import exposure, server_firewall
 from nova0.controller.network import facade as networks
-from nova0.controller.servers import block_devices, server_actions
+from nova0.controller.servers import block_devices, instances, server_actions
 from nova0.controller.volume import attachments
 from nova0.objects.server_spec import ServerSpec
 from nova0.objects.states import TaskState, VmState
 
 MOVE = Task(name="unshelve", allowed=Rule(vm_states=frozenset({VmState.SHELVED_OFFLOADED})), state=TaskState.UNSHELVING)
 UNPLACED = "auto"  # A shelved server with these requested networks has left its site and has no ports yet.
+
+
+def begin(server_id: str, context: RequestContext, options: UnshelveOptions) -> OperationRow | None:
+    """Queue the move if an unshelve takes the server to another site. Call it inside a transaction."""
+    if not is_move(instances.get(server_id, context, in_cell=True), options):
+        return None
+    return server_actions.begin_task(CellMove.kind, MOVE, server_id, context, options)
 
 
 def is_move(row: InstanceRow, options: UnshelveOptions) -> bool:

@@ -12,12 +12,12 @@ import gevent
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
-from nova0.controller.cells.parent import streams
 from nova0.controller.compute.console import HostDoesNotAnswer
 from nova0.controller.compute.consoles import tokens
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import ApiError, BadRequest, Conflict, NotFound, Unimplemented
+from nova0.controller.hooks import Hook
 from nova0.controller.servers import driver_support, instances, preconditions
 from nova0.controller.services import Services
 from nova0.mesh.errors import MeshError
@@ -25,6 +25,8 @@ from nova0.objects.capabilities import Operation
 from nova0.objects.errors import DriverError, InstanceNotFound, NotRunning, NotSupported, TooManyConsoles
 from nova0.objects.states import ConsoleKind, TaskState
 from nova0.relay import End
+
+OPEN_IN_CELL: Hook[[Services, InstanceRow, str, str], End] = Hook("open_remote_console")
 
 LOG = logging.getLogger(__name__)
 
@@ -134,7 +136,7 @@ def connect(services: Services, token: str, client: str) -> tuple[End, tokens.Co
     if not row.client or CONF.consoleauth.one_use:
         row, server = services.store.write(lambda: tokens.use(token, client))
     if server.cell:
-        return _Guest(streams.open_console(services, server, kind, TYPES[kind]), server.uuid), row
+        return _Guest(OPEN_IN_CELL.one(services, server, kind, TYPES[kind]), server.uuid), row
     with _asking(server, is_admin=False) as host:
         return _Guest(services.guests.console(host, server.uuid, kind, server.project_id), server.uuid), row
 

@@ -7,12 +7,14 @@ loses at once: their hosts close its exports.
 
 from __future__ import annotations
 
+from typing import Any
+
 from msgspec.structs import replace
 
-from nova0.controller.cells.parent import operation as cells
 from nova0.controller.compute import migrations, remote_servers, start_permission
 from nova0.controller.compute.consoles import tokens as console_tokens
 from nova0.controller.compute.operations.staged import close_exports
+from nova0.controller.conductor.base import Operation
 from nova0.controller.conductor.kinds import ANY, Rule, ServerAction, Task
 from nova0.controller.conductor.operation import (
     Commit,
@@ -29,6 +31,7 @@ from nova0.controller.conductor.operation import (
 from nova0.controller.conductor.state import State
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, ServerGroupRow, ShelvedFirmwareRow
+from nova0.controller.hooks import Hook
 from nova0.controller.hosts import retry
 from nova0.controller.image import catalogue
 from nova0.controller.network import exposure, server_firewall
@@ -39,6 +42,9 @@ from nova0.controller.volume import attachments
 from nova0.controller.volume.servers import exports, life
 from nova0.mesh.errors import MeshError
 from nova0.objects.states import PowerState, TaskState, VmState
+
+# It returns None when the cell has deleted the server.
+WITHDRAW: Hook[[Operation[Any], InstanceRow], RetryAfter | Wait | None] = Hook("withdraw_server")
 
 TIMEOUT_S = 8.0  # how long a user's delete waits for a host not known to be down
 
@@ -107,7 +113,7 @@ class Delete(ServerOperation[DeleteState]):
 
     def await_cell(self) -> Done | RetryAfter | Wait:
         """Have the server's cell delete it. The server stays visible until then, because it may still be running."""
-        return cells.withdraw(self, self.instance()) or Done(next="release")
+        return WITHDRAW.one(self, self.instance()) or Done(next="release")
 
     def release(self) -> Done:
         """Claim, ports and addresses given back; the row stays as history."""

@@ -7,7 +7,6 @@ from typing import Any, Literal
 from msgspec import UNSET, UnsetType
 
 from nova0.controller.caller import Caller, service_call
-from nova0.controller.cells.operations import cell_move
 from nova0.controller.compute import console, security_groups
 from nova0.controller.compute.operations.evacuate import EvacuateOptions
 from nova0.controller.compute.operations.live_migrate import LiveMigrateOptions
@@ -16,11 +15,16 @@ from nova0.controller.compute.operations.rescue import RescueOptions
 from nova0.controller.compute.operations.resize import ResizeOptions
 from nova0.controller.compute.operations.unshelve import UnshelveOptions
 from nova0.controller.conductor import kinds
+from nova0.controller.context import RequestContext
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import ApiError
+from nova0.controller.hooks import Hook
 from nova0.controller.network import facade as networks
 from nova0.controller.servers import instances, server_actions
 from nova0.objects.states import VmState
+
+# It returns None if the server is to be unshelved at its present site.
+BEGIN_SITE_MOVE: Hook[[str, RequestContext, UnshelveOptions], OperationRow | None] = Hook("begin_site_move")
 
 _ACTION = "compute POST /servers/{id}/action"
 
@@ -181,9 +185,8 @@ def unshelve(
     options, context = UnshelveOptions(host=host, zone=zone), caller.context
 
     def begin() -> OperationRow | None:
-        if cell_move.is_move(instances.get(server_id, context, in_cell=True), options):
-            return server_actions.begin_task(cell_move.CellMove.kind, cell_move.MOVE, server_id, context, options)
-        return server_actions.begin("unshelve", server_id, context, options)
+        move = BEGIN_SITE_MOVE.one(server_id, context, options)
+        return move or server_actions.begin("unshelve", server_id, context, options)
 
     operation = caller.store.write(begin)
     assert operation is not None

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 import msgspec
 from msgspec import UNSET, UnsetType
 
 from nova0.controller.caller import Caller, service_call, transactional
-from nova0.controller.cells import routing
-from nova0.controller.cells.parent import lookup
 from nova0.controller.compute import create as creation
 from nova0.controller.compute.create import Wanted, canonical
 from nova0.controller.compute.operations import soft_delete
@@ -18,10 +17,18 @@ from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow, spec_columns
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, Conflict, Forbidden
+from nova0.controller.hooks import Hook
 from nova0.controller.network import facade as networks
 from nova0.controller.network.routing.candidates import Liveness
 from nova0.controller.network.service import auto_allocated
 from nova0.controller.servers import instances, preconditions, server_actions
+from nova0.controller.services import Services
+
+CHOOSE_SITE: Hook[[Wanted], creation.CellRoute | None] = Hook("choose_site")  # None selects this cloud's hosts.
+# It calls the function again after it has found the sites of the request's networks and volumes, if that is necessary.
+WITH_SITES: Hook[[Services, Wanted, Callable[[Wanted], list[InstanceRow]]], list[InstanceRow]] = Hook(
+    "with_resource_sites"
+)
 
 MAX_SERVERS = 250  # One request creates all of its servers in one transaction.
 MAX_ITEMS = 5000  # This limits the tags and metadata items of all servers of one request, because each is a row.
@@ -38,14 +45,14 @@ def create(caller: Caller, wanted: Wanted) -> list[InstanceRow]:
     _check_request(caller, wanted)
     caller.project_id  # noqa: B018 - It raises if the caller has no project.
     liveness = Liveness.of(caller.services.hosts) if wanted.networks == "auto" else None
-    return lookup.with_resource_sites(
+    return WITH_SITES.one(
         caller.services, wanted, lambda wanted: caller.store.write(lambda: record(caller, wanted, liveness))
     )
 
 
 def record(caller: Caller, wanted: Wanted, liveness: Liveness | None) -> list[InstanceRow]:
     """Record the servers in a transaction. Automatic networks need `liveness`."""
-    route = routing.decide(wanted)
+    route = CHOOSE_SITE.one(wanted)
     if route is None and liveness and wanted.networks == "auto":
         auto_allocated.for_server(caller, liveness)
     return creation.boot(caller.context, wanted, route)

@@ -6,12 +6,15 @@ from typing import Any
 
 from nova0.controller import errors
 from nova0.controller.caller import Caller, service_call
-from nova0.controller.cells.parent import streams
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import ApiError
+from nova0.controller.hooks import Hook
 from nova0.controller.network import facade as networks
 from nova0.controller.servers import instances
+from nova0.controller.services import Services
 from nova0.relay import End
+
+OPEN_IN_CELL: Hook[[Services, InstanceRow, int, str], End] = Hook("open_remote_tunnel")
 
 
 @service_call("compute GET /tunnel/{id}/{id}", needs="member", resource="server")
@@ -24,7 +27,7 @@ def connect(caller: Caller, server_id: str, port: int) -> End:
 
     server, ports = caller.store.read(transaction)
     if server.cell:
-        return streams.open_tunnel(caller.services, server, port, caller.context.user_id)
+        return OPEN_IN_CELL.one(caller.services, server, port, caller.context.user_id)
     if not server.host or not ports:
         raise errors.Conflict(f"Instance {server_id} has no host or no IPv4 address yet.")
     try:

@@ -3,25 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
-from typing import Literal, TypeVar, get_args
+from typing import TypeVar
+
+from nova0.controller.specs import registry
 
 K = TypeVar("K")
-Kind = Literal[
-    "servers",
-    "images",
-    "networks",
-    "volumes",
-    "keypairs",
-    "flavors",
-    "quotas",
-    "identity",
-    "hosts",
-    "metrics",
-    "operations",
-    "backup_plans",
-    "buckets",
-]
-KINDS: tuple[str, ...] = get_args(Kind)
+Kind = str  # A service declares its kinds in `ServiceSpec.events`.
 EVERYONE, ADMINS = "*", "!"  # audiences, beside the id of a project or user
 MOST_IDS = 100
 MOST_ENTRIES = 256  # of a batch; past them everyone reads that kind again
@@ -53,8 +40,8 @@ class Batch:
     def note(self, value: str | None) -> None:
         """What `change` made; None: anything may have changed."""
         if value is None:
-            for kind in KINDS:
-                self._add(kind, ADMINS if kind in ("identity", "hosts") else EVERYONE, None)
+            for one in registry.events():
+                self._add(one.kind, ADMINS if one.is_for_admins else EVERYONE, None)
         else:
             kind, id, audience = value.split(" ", 2)
             self._add(kind, audience, {id} if id else None)

@@ -11,6 +11,7 @@ from __future__ import annotations
 import logging
 from pathlib import Path
 
+from nova0.controller.db import migrations
 from nova0.controller.db.migrations import dialects
 from nova0.controller.db.sql.connection import Connection
 
@@ -23,7 +24,7 @@ class StoreTooNew(Exception):
 
 def numbered() -> list[tuple[int, Path]]:
     """(number, file) in order."""
-    return sorted((int(path.name[:4]), path) for path in Path(__file__).parent.glob("[0-9]*.sql"))
+    return sorted((int(path.name[:4]), path) for root in migrations.__path__ for path in Path(root).glob("[0-9]*.sql"))
 
 
 def pending(connection: Connection) -> list[tuple[int, Path]]:

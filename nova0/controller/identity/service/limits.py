@@ -14,7 +14,7 @@ from nova0.controller.identity import access
 from nova0.controller.identity.attributes import or_default
 from nova0.controller.identity.rows import commit, not_found, save_unique
 from nova0.controller.identity.service import catalog
-from nova0.controller.quota.limits import UNIFIED
+from nova0.controller.specs import registry
 
 _RESOURCE_COLUMNS = ("service_id", "region_id", "resource_name")
 
@@ -147,7 +147,8 @@ def _save(caller: Caller, row: LimitRow, wanted: LimitAttributes, new: bool) -> 
     row.value, row.description = or_default(wanted.value, row.value), or_default(wanted.description, row.description)
     catalog.must_exist(caller, "service", "service_id", row.service_id)
     catalog.must_exist(caller, "region", "region_id", row.region_id)
-    if row.service_id in UNIFIED and row.region_id not in ("", caller.services.region):
+    is_enforced = any(spec.quotas and row.service_id in spec.catalog_ids for spec in registry.specs())
+    if is_enforced and row.region_id not in ("", caller.services.region):
         raise errors.BadRequest(f"region_id: this service exists only in {caller.services.region}.")
     if row.owner_id and not _exists_for_resource(row, registered=True):
         raise errors.Forbidden(f"There is no registered limit for {row.resource_name} of that service and region.")

@@ -17,13 +17,15 @@ from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.identity_tables import DomainRow, ProjectRow
 from nova0.controller.formats import validation as v
+from nova0.controller.hooks import Hook
 from nova0.controller.identity import access, attributes
 from nova0.controller.identity.attributes import or_default
 from nova0.controller.identity.rows import commit, get_row, not_found, save_unique
 from nova0.controller.identity.service import domains
-from nova0.controller.network.extensions import dns
 from nova0.controller.volume.tables import VolumeRow
 from nova0.objects.states import TaskState
+
+RENAMED: Hook[[str], list[str]] = Hook("project_renamed")  # It returns the IDs of the networks that have changed.
 
 DELETION_WAIT_S = 10.0
 _TAG = {"type": "string", "minLength": 1, "maxLength": 255, "pattern": r"[^,/\x00-\x1f\x7f]*"}
@@ -120,8 +122,8 @@ def update(caller: Caller, project_id: str, wanted: ProjectAttributes) -> Projec
             raise errors.Forbidden(f"Cannot disable project {row.id}: disable its child projects first.")
         if wanted.enabled and row.parent_id and not find(row.parent_id).enabled:
             raise errors.Forbidden(f"Cannot enable project {row.id}: enable its parent first.")
-        renamed = dns.project_renamed(row.id) if or_default(wanted.name, row.name) != row.name else []
-        return _save(caller, row, wanted, False), renamed
+        renamed = RENAMED.each(row.id) if or_default(wanted.name, row.name) != row.name else []
+        return _save(caller, row, wanted, False), [id for ids in renamed for id in ids]
 
     changed, networks = commit(caller, closure)
     if networks:

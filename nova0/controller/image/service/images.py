@@ -11,10 +11,12 @@ from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
+from nova0.controller.hooks import Hook
 from nova0.controller.image import access, catalogue, fields, storage
 from nova0.controller.quota import images as quota
-from nova0.controller.volume import work
 from nova0.system.threads import offload
+
+VOLUMES_READING: Hook[[str], list[str]] = Hook("volumes_reading_image")
 
 
 class Change(NamedTuple):
@@ -113,7 +115,7 @@ def delete(caller: Caller, image_id: str) -> None:
             raise errors.Conflict(
                 f"Image {image_id} is in use by a shelved server: unshelve or delete the server first.", "ImageInUse"
             )
-        if work.using_image(image_id):
+        if VOLUMES_READING.one(image_id):
             raise errors.Conflict(
                 f"Image {image_id} is being written to a volume. Retry when that has finished.", "ImageInUse"
             )

@@ -10,6 +10,7 @@ from nova0.controller.db.identity_tables import ProjectRow
 from nova0.controller.errors import Forbidden
 from nova0.controller.identity.rows import get_row
 from nova0.controller.image import imports
+from nova0.controller.quota import declared
 from nova0.controller.quota import images as quota
 
 
@@ -33,7 +34,7 @@ def update(caller: Caller, project_id: str, limits: dict[str, int | None]) -> Qu
 
     def closure() -> Quotas:
         get_row(ProjectRow, project_id, "project")
-        quota.change(project_id, limits)
+        declared.change(project_id, limits)
         return _quotas(project_id)
 
     return caller.store.write(closure)

@@ -1,0 +1,19 @@
+"""Declares the links to a parent and to cells."""
+
+from nova0.controller.specs.model import ServiceSpec
+
+SPEC = ServiceSpec(
+    name="cells",
+    layer=200,
+    tables=("cells.tables",),
+    operations=("cells.operations",),
+    hooks={
+        "sites": "cells.topology:sites_below",
+        "choose_site": "cells.routing:decide",
+        "with_resource_sites": "cells.parent.lookup:with_resource_sites",
+        "begin_site_move": "cells.operations.cell_move:begin",
+        "withdraw_server": "cells.parent.operation:withdraw",
+        "open_remote_console": "cells.parent.streams:open_console",
+        "open_remote_tunnel": "cells.parent.streams:open_tunnel",
+    },
+)

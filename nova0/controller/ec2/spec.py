@@ -1,0 +1,16 @@
+"""Declares the EC2 front end, which stores only what the OpenStack services have no place for."""
+
+from nova0.controller.specs.model import AwsApi, Every, ServiceSpec
+
+SPEC = ServiceSpec(
+    name="ec2",
+    layer=210,
+    loaded_for=("ec2_record",),
+    aws_apis=(AwsApi("ec2", "api.aws.query", port=8773, requires="compute"),),
+    calls={"ec2 Describe": "reader", "ec2 Modify": "member"},
+    tables=("ec2.tables",),
+    periodic=(Every(3600, "ec2.cleanup:sweep"),),
+    hooks={
+        "refers_to_spare": "ec2.server_records:exist",
+    },
+)

@@ -1,0 +1,22 @@
+"""Declares the identity service: domains, projects, users, credentials and the catalog."""
+
+from nova0.controller.specs.model import Api, Catalog, Cells, Events, Mount, ServiceSpec
+
+SPEC = ServiceSpec(
+    name="identity",
+    layer=10,
+    apis=(
+        Api(
+            "identity",
+            (
+                Mount("/identity/v3", ("api.identity",), is_stateless=True),
+                Mount("/identity", ("api.versions.identity",), is_stateless=True),
+            ),
+            port=5000,
+        ),
+    ),
+    catalog=(Catalog("identity", "keystone", "/identity"),),
+    tables=("db.identity_tables",),
+    events=(Events("identity", is_for_admins=True),),
+    cells=Cells.COPIED,
+)

@@ -1,0 +1,34 @@
+"""Declares the image service."""
+
+from nova0.controller.specs.model import Api, Catalog, Cells, Events, Every, Mount, Quota, ServiceSpec
+
+SPEC = ServiceSpec(
+    name="image",
+    layer=40,
+    apis=(
+        Api(
+            "image",
+            (Mount("/image/v2", ("api.image",)), Mount("/image", ("api.versions.image",))),
+            error_body="api.error_bodies:identity_shape",  # The stock client looks for `message` one level down.
+            port=9292,
+            empty_id="[A-Z]+ /.+",
+        ),
+    ),
+    catalog=(Catalog("image", "glance", "/image"),),
+    tables=("db.image_tables",),
+    operations=("image.operations",),
+    quotas=(
+        Quota("image_count_total", 100, "Maximum images per project. -1: no limit."),
+        Quota("image_size_total", 102_400, "Maximum total image size per project, in MiB."),
+        Quota("image_property_quota", 128, "Maximum properties per image."),
+        Quota("image_property_bytes", 65_536, "Maximum total size of an image's property names and values, in bytes."),
+    ),
+    periodic=(
+        Every(3600, "image.catalogue:sweep"),
+        Every(3600, "image.imports:sweep"),
+        Every(3600, "image.cleaner:sweep"),
+    ),
+    events=(Events("images"),),
+    cells=Cells.COPIED,
+    parent_paths=("/image/v2/images/",),
+)

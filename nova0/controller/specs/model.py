@@ -1,0 +1,116 @@
+"""The data with which a service declares itself in its `spec.py`."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from nova0.controller.specs.catalog_ids import id_of
+
+Reference = str  # It is `MODULE` or `MODULE:NAME`, relative to nova0.controller.
+
+
+class Mount(NamedTuple):
+    """The routes of an API below one path. Each of `routes` is a package, a module or a list of routes."""
+
+    path: str
+    routes: tuple[Reference, ...]
+    dispatcher: Reference = "api.service:Service"
+    microversions: Reference = ""  # This module defines MINIMUM and MAXIMUM.
+    is_legacy: bool = False  # It has no microversions, and it drops unknown fields of a body.
+    project_in_path: bool = False  # The routes also answer below /PROJECT_ID.
+    is_stateless: bool = False  # It needs no data files, so an API machine serves it without the leader.
+    stateful_parts: tuple[str, ...] = ()  # A path that contains one of these needs the leader nevertheless.
+
+
+class Api(NamedTuple):
+    """A JSON API with OpenStack's tokens. Its name appears in `enabled_apis`, `own_ports` and policy_file."""
+
+    name: str
+    mounts: tuple[Mount, ...]
+    error_body: Reference = "api.error_bodies:identity_shape"
+    port: int | None = None  # This is the default for `own_ports`.
+    aliases: tuple[str, ...] = ()  # The access rules of application credentials may use these names too.
+    has_policy: bool = True
+    is_like_nova: bool = False  # It sends X-Compute-Request-Id, and it words validation errors briefly.
+    assumes_json: bool = False  # A path may end in `.json`, and a body needs no Content-Type.
+    empty_id: str = ""  # If "METHOD PATH" matches this pattern, a trailing slash stands for an empty ID.
+    cell_versions: Reference = ""  # For Cells.PER_SITE, this function answers the version discovery of a cell.
+
+
+class AwsApi(NamedTuple):
+    """An API with AWS signatures. `name` is the service in a signature's scope, and `module` defines `serve`."""
+
+    name: str
+    module: Reference
+    port: int
+    requires: str  # A process serves it only together with the Api of this name.
+
+
+class Catalog(NamedTuple):
+    """An entry of the service catalog. An AWS API has no path."""
+
+    type: str
+    name: str
+    path: str = ""
+    is_fallback: bool = False  # It is left out if an administrator has added a service of the same type.
+
+
+class Cells(enum.Enum):
+    """The endpoint of a service in the region of a cell."""
+
+    PARENT_ONLY = enum.auto()  # There is none.
+    COPIED = enum.auto()  # It is the parent's endpoint, and the parent copies to a cell what that cell needs.
+    PER_SITE = enum.auto()  # Each site has its own resources, and the parent forwards /cells/NAME/API to it.
+
+
+class Quota(NamedTuple):
+    """A limit for each project, where -1 means no limit. With `help`, the default is an option of [quota]."""
+
+    name: str
+    default: int
+    help: str = ""
+    unified_name: str = ""  # This is its name among the unified limits of the Identity API, if that differs.
+
+
+class Every(NamedTuple):
+    """A task that the leader runs periodically. It receives the store and the state directory."""
+
+    seconds: float
+    function: Reference
+
+
+class Events(NamedTuple):
+    """A kind of change on the event stream."""
+
+    kind: str
+    is_for_admins: bool = False  # After lost changes, only administrators are told to read it again.
+    follows_project: bool = False  # An administrator who listens to one project sees only that project's changes.
+
+
+@dataclass(frozen=True, kw_only=True)
+class ServiceSpec:
+    """Everything that shared code knows about a service."""
+
+    name: str
+    layer: int  # A service may use the code and the resources of services with lower numbers.
+    loaded_for: tuple[str, ...] = ()  # If this names tables, only a request or a row in one of them loads the service.
+    apis: tuple[Api, ...] = ()
+    aws_apis: tuple[AwsApi, ...] = ()
+    catalog: tuple[Catalog, ...] = ()
+    calls: Mapping[str, str] = field(default_factory=dict)  # These calls of policy_file have no route. Each has a role.
+    tables: tuple[Reference, ...] = ()  # These modules define the tables.
+    operations: tuple[Reference, ...] = ()  # These packages define the durable operations.
+    quotas: tuple[Quota, ...] = ()
+    periodic: tuple[Every, ...] = ()
+    events: tuple[Events, ...] = ()
+    hooks: Mapping[str, Reference] = field(default_factory=dict)  # These implement the hooks of lower layers.
+    cells: Cells = Cells.PARENT_ONLY
+    parent_paths: tuple[str, ...] = ()  # A parent may forward its users' requests for anything below these paths.
+
+    @property
+    def catalog_ids(self) -> tuple[str, ...]:
+        """Return the IDs that the service has in the catalog, and to which its unified limits refer."""
+        return tuple(id_of(entry.type) for entry in self.catalog)

@@ -1,0 +1,57 @@
+"""Declares the block storage service."""
+
+from nova0.controller.specs.model import Api, Catalog, Cells, Events, Mount, Quota, ServiceSpec
+
+SPEC = ServiceSpec(
+    name="volume",
+    layer=60,
+    apis=(
+        Api(
+            "volume",
+            (
+                Mount(
+                    "/volume/v3",
+                    ("api.volume", "api.versions.volume:ONE"),
+                    dispatcher="api.volume.service:VolumeService",
+                    microversions="api.volume.service",
+                    project_in_path=True,
+                    is_stateless=True,
+                    stateful_parts=("/backups",),
+                ),
+                Mount("/volume", ("api.versions.volume:EVERY",), is_stateless=True),
+            ),
+            error_body="api.error_bodies:compute_shape",
+            port=8776,
+            aliases=("volumev3", "block-storage"),
+            is_like_nova=True,
+            empty_id="(?!POST)[A-Z]+ /volumes",
+            cell_versions="api.versions.volume:of_cell",
+        ),
+    ),
+    catalog=(
+        Catalog("block-storage", "cinder", "/volume/v3"),
+        Catalog("volumev3", "cinderv3", "/volume/v3"),  # Older clients look for this type.
+    ),
+    tables=("volume.tables", "volume.type_tables"),
+    operations=("volume.operations",),
+    quotas=(
+        Quota("volumes", 10, "Maximum volumes per project."),
+        Quota("snapshots", 10, "Maximum volume snapshots per project."),
+        Quota("gigabytes", 1000, "Maximum total size of volumes and snapshots per project, in GiB."),
+        Quota("per_volume_gigabytes", -1, "Maximum size of one volume, in GiB."),
+        Quota("backups", 10, "Maximum volume backups per project."),
+        Quota(
+            "backup_gigabytes",
+            1000,
+            "Maximum total size of backups per project, in GiB. Each counts as the full size of its volume.",
+        ),
+    ),
+    events=(Events("volumes", follows_project=True),),
+    hooks={
+        "before_server_task": "volume.migration.holds:refuse_server_task",
+        "attached_volumes": "volume.attachments:of_server",
+        "volumes_reading_image": "volume.work:using_image",
+        "is_writing_to_image_store": "volume.backups.kept:is_being_created",
+    },
+    cells=Cells.PER_SITE,
+)
