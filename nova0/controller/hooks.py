@@ -53,10 +53,10 @@ def used_specs(store: Store) -> list[ServiceSpec]:
 
 
 def load(store: Store) -> None:
-    """Import the tables and hooks of the services that are in use, before the process serves anything.
+    """Import the tables, hooks and indexes of the services that are in use, before the process serves anything.
 
     Otherwise the database thread would import them, and a request could wait forever for the same import lock.
     """
     for spec in used_specs(store):
-        for reference in (*spec.tables, *spec.hooks.values()):
+        for reference in (*spec.tables, *spec.hooks.values(), *(data.index_class for data in spec.data)):
             registry.resolve(reference)

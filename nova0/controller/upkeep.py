@@ -70,7 +70,8 @@ class Upkeep:
     def _run(self, spec: ServiceSpec, task: Every) -> None:
         """Run a task unless its service is unused. A failure is logged, and affects no other task."""
         try:
-            if self._store.read(lambda: hooks.is_used(spec)):
+            has_files = any((self._state_dir / data.directory.path).exists() for data in spec.data)
+            if has_files or self._store.read(lambda: hooks.is_used(spec)):
                 registry.resolve(task.function)(self._store, self._state_dir)
         except Exception:
             log.exception("the periodic task %s failed; retrying in %g s", task.function, task.seconds)

@@ -6,23 +6,14 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
+from nova0.objects import state_files
 from nova0.objects.fields import HostName, Line, Word
 
 MAX_STANDBY_AGE_S = 10.0
-# A data file is an image, a part of a volume backup, or S3 data. Its name is relative to the state path.
-DataFile = Annotated[
-    str, Meta(pattern=r"\A(?:images/[A-Za-z0-9-]{1,80}(?:\.staged)?|objects/[0-9a-f]{2}/[0-9a-f]{32})\Z")
-]
-Shard = Annotated[str, Meta(pattern=r"\A(?:images|[0-9a-f])\Z")]  # A digit selects the objects that begin with it.
-SHARDS = ("images", *"0123456789abcdef")
+DataFile = Annotated[str, Meta(pattern=rf"\A(?:{state_files.DATA_PATTERN})\Z")]
+Shard = Annotated[str, Meta(pattern=rf"\A(?:{state_files.SHARD_PATTERN})\Z")]
 Timestamp = Annotated[int, Meta(ge=0, le=2**33)]
-KeyFile = Annotated[
-    str,
-    Meta(
-        pattern=r"\A(?:token\.key|volume\.kek|secrets/(?:admin\.password|demo\.password|credential\.key)"
-        r"|tls/ca\.(?:pem|key)|mesh/(?:signer\.key|adoption|operators/[A-Za-z0-9_@-][A-Za-z0-9._@-]{0,63}))\Z"
-    ),
-]
+KeyFile = Annotated[str, Meta(pattern=rf"\A(?:{state_files.KEY_PATTERN})\Z")]
 
 
 class Inheritance(Struct, frozen=True, kw_only=True):

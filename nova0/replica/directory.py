@@ -1,4 +1,4 @@
-"""The data files of one machine: images, volume backups and S3 objects. It does not use the database."""
+"""The data files of one machine. This module does not use the database."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ import msgspec
 from nova0.mesh.bus import Bus
 from nova0.mesh.streams.files import FileOffer, Files
 from nova0.mesh.surface import CONTROLLER
+from nova0.objects import state_files
 from nova0.objects.redundancy import DataFile
 from nova0.system import atomic_file
 from nova0.system.threads import offload
@@ -65,7 +66,7 @@ class Directory:
 
     def _list(self, shard: str) -> dict[str, int]:
         found = {}
-        for path in self.root.glob("images/*" if shard == "images" else f"objects/{shard}?/*"):
+        for path in self.root.glob(state_files.directory_of(shard).shards[shard]):
             with suppress(msgspec.ValidationError, FileNotFoundError):
                 if path.is_file():
                     found[msgspec.convert(str(path.relative_to(self.root)), DataFile)] = int(path.stat().st_mtime)
@@ -84,12 +85,13 @@ class Directory:
 
 def install(source: Path, root: Path, name: str) -> None:
     """Durably move a data file into a state directory, and keep its modification time."""
+    directory = state_files.directory_of(name)
     for parent in reversed(Path(name).parents[:-1]):
         if not (root / parent).is_dir():
-            (root / parent).mkdir(0o711 if name.startswith("images/") else 0o700, exist_ok=True)
+            (root / parent).mkdir(directory.mode, exist_ok=True)
             atomic_file.sync_folder((root / parent).parent)
-    if name.startswith("objects/"):
-        (root / "objects/lock").touch(0o600)
+    if directory.lock_file:
+        (root / directory.lock_file).touch(0o600)
     modified = source.stat().st_mtime
     atomic_file.move(source, root / name)
     os.utime(root / name, (modified, modified))

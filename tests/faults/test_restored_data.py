@@ -55,7 +55,7 @@ def test_lost_data_is_named_until_it_is_deleted(cloud, tmp_path):
     assert unreferenced[0] == "warning" and unreferenced[1].startswith("2 data files")
     assert error_of(s3.get_object, Bucket=bucket, Key="deleted/ü") == "InternalError"
     refused = machine.run("backup", "--all", str(tmp_path / "all"), code=1)
-    assert f"{lost[0]}: the S3 file" in refused.stdout + refused.stderr
+    assert f"{lost[0]}: the file" in refused.stdout + refused.stderr
 
     delete = ("store", "files", "--delete-lost-objects", "--delete-unreferenced", "--json")
     machine.run(*delete, code=2)

@@ -19,7 +19,8 @@ FUNCTIONS = {"compile", "match", "fullmatch", "search", "sub", "subn", "split", 
 # of what its own machine or the build says, line by line, or made of parts that are escaped
 MADE = {
     "nova0/cli/checks/patroni.py": 1,  # This contains the name of a program from a fixed table.
-    "nova0/controller/data_files/references.py": 1,  # This contains a constant pattern of a UUID.
+    "nova0/controller/data_files/references.py": 1,  # This is the constant pattern of a data directory.
+    "nova0/controller/api/service.py": 1,  # This is the constant `empty_id` of an API's declaration.
     "nova0/cli/servers/acting.py": 1,  # built from a fixed table of plain phrases
     "nova0/controller/compute/extra_specs.py": 2,  # of a fixed table
     "nova0/controller/compute/server_filters.py": 1,  # the user's, by RE2

@@ -19,6 +19,8 @@ from nova0.cli.failure import Failure
 from nova0.objects.backup import BitmapName, DiskFormat, DiskSize, Extent, Item, SavedServer, SavedVolume
 from nova0.objects.devices import FirmwareState
 from nova0.objects.fields import Count, Instant, PathPart, Uuid
+from nova0.objects.redundancy import DataFile
+from nova0.objects.state_files import OBJECTS, directory_of
 from nova0.objects.volume import DeviceName
 from nova0.system import atomic_file
 
@@ -67,12 +69,24 @@ class Manifest(msgspec.Struct, kw_only=True):
     volumes: dict[Uuid, VolumeBackup] = {}
     failed: dict[Uuid, str] = {}
     objects: dict[Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]{32}\Z")], Blob] = {}  # These are S3's data files.
+    files: dict[DataFile, Blob] = {}  # These are the data files of all later services.
+
+    def data_files(self) -> dict[str, Blob]:
+        """Return `objects` and `files` by their names in the state directory."""
+        return {f"{OBJECTS.path}/{id[:2]}/{id}": blob for id, blob in self.objects.items()} | self.files
+
+    def add_file(self, name: str, blob: Blob) -> None:
+        """Record a data file in the section where earlier releases look for it."""
+        if directory_of(name) is OBJECTS:
+            self.objects[Path(name).name] = blob
+        else:
+            self.files[name] = blob
 
     def blobs(self) -> Iterator[tuple[str, Blob]]:
         """Yield everything that has blocks, each with a description."""
         yield "the controller", self.controller
         yield from ((f"image {id}", blob) for id, blob in self.images.items())
-        yield from ((f"S3 file {id}", blob) for id, blob in self.objects.items())
+        yield from ((f"the data file {name}", blob) for name, blob in self.data_files().items())
         for server in self.servers.values():
             yield from ((f"server {server.saved.instance.name} {name}", blob) for name, blob in server.disks.items())
         yield from ((f"volume {one.saved.label.name or id}", one.disk) for id, one in self.volumes.items())

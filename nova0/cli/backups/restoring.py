@@ -19,7 +19,6 @@ from nova0.controller.data_files import staging
 from nova0.controller.db.transfer import copying
 from nova0.controller.image import storage
 from nova0.controller.recovery import archive
-from nova0.controller.s3 import files as s3_files
 from nova0.mesh.errors import MeshError
 from nova0.objects.backup import ROOT_DEVICE, Item, OperationStatus
 from nova0.system import atomic_file
@@ -30,7 +29,7 @@ POLL_INTERVAL_S = 0.2
 def unpack_controller(
     repository: Repository, backup: str | None, into: Path, state_path: Path, progress: copying.Progress
 ) -> archive.Manifest:
-    """Write the controller's files and its missing images and S3 objects into an empty directory."""
+    """Write the controller's files and its missing images and other data files into an empty directory."""
     manifest = repository.manifest(repository.up_to(backup)[0])
     disk_files.write(into / "tar", manifest.controller.size, repository.extents(manifest.controller))
     unpacked = archive.unpack(into / "tar", into, state_path, progress)
@@ -38,10 +37,10 @@ def unpack_controller(
         if not storage.path(state_path, id).exists():
             progress("unpack", f"image {id}")
             disk_files.write(into / archive.IMAGES / id, blob.size, repository.extents(blob))
-    for id, blob in manifest.objects.items():
-        if not s3_files.path(state_path, id).exists():
-            progress("unpack", "S3 objects")
-            disk_files.write(s3_files.path(into, id), blob.size, repository.extents(blob))
+    for name, blob in manifest.data_files().items():
+        if not (state_path / name).exists():
+            progress("unpack", "data files")
+            disk_files.write(into / name, blob.size, repository.extents(blob))
     return unpacked
 
 

@@ -13,12 +13,12 @@ from uuid import UUID
 from nova0.cli.backups.client import Capture, Client, title
 from nova0.cli.backups.repository import Blob, Damaged, Manifest, Repository, ServerBackup, VolumeBackup
 from nova0.cli.failure import Failure
-from nova0.cli.output import Progress, counted
+from nova0.cli.output import Progress
 from nova0.cli.store import access
 from nova0.controller.data_files import audit, references
+from nova0.controller.db.migrations import runner
 from nova0.controller.image import storage
 from nova0.controller.recovery import archive
-from nova0.controller.s3 import files as s3_files
 from nova0.mesh.errors import MeshError
 from nova0.objects.backup import ROOT_DEVICE, Bitmaps, Item, SavedServer, SavedVolume
 from nova0.objects.devices import FirmwareState
@@ -34,13 +34,14 @@ class Backup:
         self._client, self._repository, self._progress = client, repository, progress
         self.manifest = Manifest(made_at=time.time(), controller=Blob(0, {}))
         self._previous = Manifest(made_at=0, controller=Blob(0, {}))
+        self._previous_files: dict[str, Blob] = {}
         self.read_bytes = 0
         for name in repository.names():
             with suppress(Damaged):
                 older = repository.manifest(name)
                 self._previous.servers = older.servers | self._previous.servers
                 self._previous.volumes = older.volumes | self._previous.volumes
-                self._previous.objects = self._previous.objects or older.objects
+                self._previous_files = self._previous_files or older.data_files()
                 if not older.failed:
                     break
         self._previous.volumes = {
@@ -58,8 +59,10 @@ class Backup:
             self.manifest.failed.pop(item.id, None)
 
     def save_controller(self, state_path: Path, *, images: bool) -> list[str]:
-        """Save the store, the keys, the images and the S3 objects. Return lines about what the backup lacks."""
-        with s3_files.retained(state_path):
+        """Save the store, the keys and the data files. Return lines about what the backup lacks."""
+        with ExitStack() as stack:
+            for data in references.declared():
+                stack.enter_context(references.index_of(data).retained(state_path))
             return self._save_controller(state_path, images=images)
 
     def _save_controller(self, state_path: Path, *, images: bool) -> list[str]:
@@ -72,17 +75,11 @@ class Backup:
                 written, _ = archive.write(scratch / "tar", source, state_path, scratch, images=False, progress=_ignore)
             self.manifest.controller = self._repository.write_file(scratch / "tar")
             with access.connected(scratch / archive.STORE) as copy:
-                image_ids, counts = archive.stored_images(copy), archive.count_disks(copy)
-                file_ids = references.s3_file_ids(copy)
-                lost = audit.missing(copy, state_path) if file_ids else []
+                image_ids, files = archive.stored_images(copy), archive.backed_up_files(copy)
+                notes = archive.left_out(written.elsewhere) + archive.notes(copy)
+                lost = audit.missing(copy, state_path) if files and not runner.pending(copy) else []
         finally:
             shutil.rmtree(scratch)
-        notes = archive.left_out(written.elsewhere)
-        notes += [
-            f"not in the backup: {counted(counts[what], what)}"
-            for what in ("volume snapshot", "volume backup")
-            if counts[what]
-        ]
         for id in image_ids if images else ():
             self._progress.stage("images", id)
             try:
@@ -90,21 +87,19 @@ class Backup:
             except FileNotFoundError:
                 self.manifest.failed[id] = f"image {id}: its file is missing, or it was deleted during the backup"
         titles = {name: one.title() for one in lost for name in one.files}
-        for id in file_ids:
-            self._save_object_file(state_path, id, titles.get(references.s3_name(id), "an S3 object"))
+        for name, noun in sorted(files.items()):
+            self._progress.stage(f"{noun}s")
+            self._save_file(state_path, name, titles.get(name, noun))
         return notes
 
-    def _save_object_file(self, state_path: Path, id: str, owner: str) -> None:
-        """Save a data file of S3. Such files never change, so one that the previous backup has is not read again."""
-        self._progress.stage("S3 objects")
-        blob = self._previous.objects.get(id)
+    def _save_file(self, state_path: Path, name: str, owner: str) -> None:
+        """Save a data file. Such files never change, so one that the previous backup has is not read again."""
+        blob, path = self._previous_files.get(name), state_path / name
         try:
             is_saved = blob is not None and self._repository.has_all([blob])
-            self.manifest.objects[id] = (
-                blob if blob and is_saved else self._repository.write_file(s3_files.path(state_path, id))
-            )
+            self.manifest.add_file(name, blob if blob and is_saved else self._repository.write_file(path))
         except FileNotFoundError:
-            self.manifest.failed[str(UUID(id))] = f"{owner}: the S3 file {s3_files.path(state_path, id)} is missing"
+            self.manifest.failed[str(UUID(path.name))] = f"{owner}: the file {path} is missing"
 
     def _try(self, item: Item) -> bool:
         """Save an item, and return False if another attempt is worthwhile."""

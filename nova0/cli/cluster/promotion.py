@@ -22,6 +22,7 @@ from nova0.controller.db import witness
 from nova0.mesh.cluster import machine_key_rotation
 from nova0.mesh.liveness.heartbeats import HEARTBEAT_S
 from nova0.mesh.trust import epochs, identity
+from nova0.objects import state_files
 from nova0.objects.redundancy import StoreCopy
 from nova0.replica import directory, store_copy
 from nova0.system import atomic_file, paths
@@ -94,8 +95,8 @@ def _install(files: store_copy.Files, role: roles.Role, state_path: Path, epoch:
     assert record.keys
     controllers.inherit(role, record.keys, state_path)
     machine_key_rotation.become_controller(mesh_dir)
-    for path in (*files.root.glob("images/*"), *files.root.glob("objects/*/*")):
-        directory.install(path, state_path, str(path.relative_to(files.root)))
+    for name in state_files.data_files(files.root):
+        directory.install(files.root / name, state_path, name)
     witness.set_aside(state_path)
     witness.path_of(state_path).unlink(missing_ok=True)
     with files.current(record).open("rb") as source, atomic_file.writing(witness.store_of(state_path)) as target:

@@ -38,6 +38,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.machine import settings
     from nova0.cli.output import Progress, counted, show_json
     from nova0.cli.store import access
+    from nova0.controller.data_files import references
     from nova0.controller.recovery import archive
 
     if args.prune is not None and args.prune < 1:
@@ -72,7 +73,7 @@ def run(args: argparse.Namespace) -> int:
                 images=not args.no_images,
                 progress=lambda stage, _: progress.stage(_STAGES.get(stage, stage)),
             )
-            counts = archive.count_disks(source)
+            counts, notes = archive.count_disks(source), archive.notes(source)
             # Like `nova0 image list`, the summary does not count kernels and ramdisks.
             parts = source.rows("SELECT id FROM image WHERE container_format IN ('aki', 'ari')")
             image_count = manifest.images - sum(f"{archive.IMAGES}/{id}" in manifest.files for (id,) in parts)
@@ -83,14 +84,14 @@ def run(args: argparse.Namespace) -> int:
         images = {"images": manifest.images, "left_out": gone, "images_elsewhere": manifest.elsewhere}
         disks = {"servers_left_out": counts["server"], "volumes_left_out": counts["volume"]}
         disks["objects_left_out"] = counts["S3 object"]
-        show_json({"file": file, "bytes": size, "rows": manifest.rows} | images | disks)
+        show_json({"file": file, "bytes": size, "rows": manifest.rows, "notes": notes} | images | disks)
         return 0
     print(f"{file}: the database, {counted(image_count, 'image')}, the cluster's keys; {size / 1e6:.1f} MB")
     omitted = f"{counted(counts['server'], 'server')} and {counted(counts['volume'], 'volume')}"
     print(f"not in the backup: the disks of {omitted}; `nova0 backup --all DIR` includes them")
-    if counts["S3 object"]:
-        print(f"not in the backup: the data of {counted(counts['S3 object'], 'S3 object')}; --all includes it too")
-    for line in archive.left_out(manifest.elsewhere):
+    for noun in (data.noun for data in references.declared() if data.is_backed_up and counts.get(data.noun)):
+        print(f"not in the backup: the data of {counted(counts[noun], noun)}; --all includes it too")
+    for line in archive.left_out(manifest.elsewhere) + notes:
         print(line)
     for image in gone:
         print(f"image {image} was skipped because it was deleted during the backup")

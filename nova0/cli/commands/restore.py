@@ -37,13 +37,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     from pathlib import Path
 
-    import msgspec
-
     from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
     from nova0.cli.output import say, show_json
     from nova0.cli.store import data_files, restoring
-    from nova0.controller.data_files.audit import Missing
     from nova0.controller.recovery import archive
 
     only_disks = args.disks or args.server is not None or args.volume is not None
@@ -63,7 +60,7 @@ def run(args: argparse.Namespace) -> int:
         revive_access=args.revive_access,
     )
     if args.json:
-        show_json(done)
+        show_json(done | {"missing_data": [one.as_json() for one in done["missing_data"]]})
         return 0
     what = "keys and images" if args.keep_store else f"{done['rows']} rows"
     print(f"restored {what} from the backup of {done['made']}")
@@ -77,7 +74,7 @@ def run(args: argparse.Namespace) -> int:
         say(f"warning: {line}")
     for name in done["newer_objects"]:
         say(f"S3 object {name} keeps its current content, because the backup does not have the earlier one")
-    data_files.show_missing(msgspec.convert(done["missing_data"], list[Missing]))
+    data_files.show_missing(done["missing_data"])
     for line in archive.left_out(done["images_elsewhere"]):
         print(f"{line}; these images still work if that store has their data")
     print(f"next: {', then '.join(done['next'])}")

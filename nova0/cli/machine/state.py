@@ -11,20 +11,11 @@ from fnmatch import fnmatch
 from pathlib import Path
 
 from nova0.cli.failure import Failure
+from nova0.objects import state_files
 from nova0.system import atomic_file
 
 MARK = ".nova0"
 _TEXT = "This folder is nova0's. `nova0 destroy --purge` or `nova0 leave --purge` takes away what nova0 keeps in it.\n"
-_ROLE = ("role.*", "leaving.json*", "outside.json*")  # last: by these an interrupted removal is gone on with
-OURS = (
-    *("run", "log", "mesh", "own", "secrets", "tls", "token.key*", "volume.kek", "store.sqlite*"),
-    *("standby", "standby.json", "demoted", "adoptable.json"),
-    *("images", "objects", "build", "instances", "instances-records", "networks", "libvirt", "ssh"),
-    *("lxc", "uml", "baremetal"),
-    *("kvm.json*", "host-options.json*", "fake-guests.*", "fake-networks.*", "exposed-ports.*", "underlay"),
-    *("volumes", "volume-records", "volume-exports", "volume-connectors", "volume-copies", "volume-tls"),
-    *_ROLE,
-)
 _MAY_BE_THERE = ("run", "log", "clouds.yaml", "lost+found")  # in a folder that is taken as new
 
 
@@ -74,8 +65,8 @@ def remove(state_path: Path, keep: tuple[str, ...] = ()) -> list[str]:
     and no link. A link goes, never what it points to. Returns a line for each thing worth telling. Can be repeated when
     it was cut short. Raises OSError."""
     folder = state_path.resolve()
-    ours = [path for path in sorted(folder.iterdir()) if _is_any(path.name, OURS) and path.name not in keep]
-    for path in sorted(ours, key=lambda path: _is_any(path.name, _ROLE)):
+    ours = [path for path in sorted(folder.iterdir()) if _is_any(path.name, state_files.ALL) and path.name not in keep]
+    for path in sorted(ours, key=lambda path: _is_any(path.name, state_files.ROLE)):
         if path.is_dir() and not path.is_symlink():
             shutil.rmtree(path)
         else:

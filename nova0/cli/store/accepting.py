@@ -32,7 +32,7 @@ def accept(node: Any, args: argparse.Namespace, state_path: Path) -> None:
     if args.dry_run and discard:
         raise Failure("--dry-run cannot be combined with --discard", code=2)
     lost = data_files.missing(state_path)
-    missing_data = {"missing_data": msgspec.to_builtins(lost)}
+    missing_data = {"missing_data": [one.as_json() for one in lost]}
     asks = not (args.yes or args.json) and sys.stdin.isatty() and sys.stdout.isatty()
     if args.dry_run or asks:
         found = client.ask("recovery.compare", list[Difference], apply=False, choose=choose)

@@ -22,7 +22,6 @@ from nova0.controller.db.migrations import runner
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.store import StoreDamaged
 from nova0.controller.recovery import adoption, archive, lineage, lost_snapshots, revocations
-from nova0.controller.s3 import lost_objects
 
 
 @dataclass
@@ -52,7 +51,9 @@ class CarryOver:
         lost, revoked, warnings = audit.missing(backup, self.state_path, self.scratch), [], []
         try:
             with backup.alone():
-                newer_objects = lost_objects.keep_newer_versions(lost, replaced, self.state_path)
+                newer_objects = [
+                    one.resource.name for one in lost if one.index.keep_newer(one.resource, replaced, self.state_path)
+                ]
                 adoption.update(self.state_path, adoption.collect(replaced))
                 is_later = lineage.descends_from_backup(replaced, self.made_at)
                 if is_later and not self.revive_access:

@@ -8,8 +8,6 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-import msgspec
-
 from nova0.cli import asking
 from nova0.cli.cluster import controllers
 from nova0.cli.failure import Failure
@@ -18,7 +16,6 @@ from nova0.cli.output import counted, say, show_json
 from nova0.cli.store import access
 from nova0.controller.data_files import audit
 from nova0.controller.data_files.audit import Missing
-from nova0.controller.data_files.references import S3_OBJECT, S3_UPLOAD
 from nova0.controller.db.migrations import runner
 from nova0.controller.db.sql.connection import Connection
 from nova0.system import paths
@@ -63,7 +60,7 @@ def describe_unreferenced(sizes: dict[str, int]) -> str:
 def run(args: argparse.Namespace) -> int:
     state_path = settings.state_path(args)
     lost, spare = missing(state_path), unreferenced(state_path)
-    objects = [one for one in lost if one.kind in (S3_OBJECT, S3_UPLOAD) and args.delete_lost_objects]
+    objects = [one for one in lost if one.index.deletes_lost and args.delete_lost_objects]
     files = dict(spare) if args.delete_unreferenced else {}
     if objects or files:
         _require_leader(args, state_path)
@@ -77,8 +74,8 @@ def run(args: argparse.Namespace) -> int:
             (state_path / name).unlink(missing_ok=True)
         lost, spare = missing(state_path), unreferenced(state_path)
     if args.json:
-        deleted = {"deleted_objects": [one.name for one in objects], "deleted_files": list(files)}
-        show_json({"missing_data": msgspec.to_builtins(lost), "unreferenced": list(spare)} | deleted)
+        deleted = {"deleted_objects": [one.resource.name for one in objects], "deleted_files": list(files)}
+        show_json({"missing_data": [one.as_json() for one in lost], "unreferenced": list(spare)} | deleted)
         return 1 if lost else 0
     for name in (*(one.title() for one in objects), *files):
         say(f"deleted {name}")
@@ -103,11 +100,10 @@ def _require_leader(args: argparse.Namespace, state_path: Path) -> None:
 def _delete_objects(args: argparse.Namespace, state_path: Path, confirmed: list[Missing]) -> list[Missing]:
     """Delete those whose files have not been put back in the meantime, and return them."""
     from nova0.cli.store import offline
-    from nova0.controller.s3 import lost_objects
 
     lost = [one for one in confirmed if not all((state_path / name).exists() for name in one.files)]
     if lost:
         with offline.store(args) as store:
             for one in lost:
-                store.write(partial(lost_objects.delete, one))
+                store.write(partial(one.index.delete_lost, one.resource))
     return lost

@@ -11,8 +11,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-import msgspec
-
 from nova0.cli import asking
 from nova0.cli.backups.repository import Repository
 from nova0.cli.backups.restoring import unpack_controller
@@ -23,14 +21,17 @@ from nova0.cli.store import access, data_files
 from nova0.cli.store.carry_over import CarryOver
 from nova0.config import CONF
 from nova0.controller.data_files.audit import Missing
+from nova0.controller.data_files.index import Resource
 from nova0.controller.db import witness
 from nova0.controller.db.backends import factory
 from nova0.controller.db.migrations import runner
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.transfer import copying
 from nova0.controller.image import storage
+from nova0.controller.image.file_index import ImageIndex
 from nova0.controller.recovery import archive
-from nova0.controller.s3 import files as s3_files
+from nova0.objects import state_files
+from nova0.replica import directory
 from nova0.system import atomic_file
 
 GONE_WITHIN_S = 3.0
@@ -52,7 +53,7 @@ def restore(
 ) -> dict[str, Any]:
     """Restore the controller from a tar file, or from a backup in a repository.
 
-    Return what `--json` prints. Raise Failure or OSError."""
+    Return what `--json` prints, with objects in `missing_data`. Raise Failure or OSError."""
     if file.is_dir() or backup:
         unpack = partial(unpack_controller, Repository(file), backup)
     elif file.is_file():
@@ -98,7 +99,7 @@ def restore(
         with access.snapshot(state_path) as store:
             lacking, elsewhere = archive.images_without_bytes(store, state_path), archive.images_elsewhere(store)
             is_outdated = runner.pending(store)  # With --keep-store, `nova0 store accept` checks the other kinds later.
-        images = [Missing("image", id, "", [f"{archive.IMAGES}/{id}"]) for id in lacking]
+        images = [Missing(Resource("image", id, ""), [f"{archive.IMAGES}/{id}"], ImageIndex()) for id in lacking]
         lost = images if is_outdated else data_files.missing(state_path)
     if was_up:
         _wait_for_controller(state_path)
@@ -111,7 +112,7 @@ def restore(
         "replaced_store": aside or None,
         "images_without_bytes": lacking,
         "images_elsewhere": elsewhere,
-        "missing_data": msgspec.to_builtins(lost),
+        "missing_data": lost,
         "newer_objects": carry_over.newer_objects,
         "revoked": carry_over.revoked,
         "warnings": carry_over.warnings,
@@ -184,17 +185,17 @@ def _refuse_if_in_use(database: Connection) -> None:
 def _put_files(scratch: Path, state_path: Path) -> None:
     """Only what is not there: keys of a machine that lives are newer than the backup's, and images never change."""
     storage.make_folder(state_path)
-    data = [*(scratch / archive.IMAGES).glob("*"), *(scratch / s3_files.DIRECTORY).glob("*/*")]
-    for name in (*(str(path.relative_to(scratch)) for path in data), *archive.IDENTITY):
+    for name in state_files.data_files(scratch):
+        if not (state_path / name).exists():
+            directory.install(scratch / name, state_path, name)
+    for name in state_files.IDENTITY:
         source, place = scratch / name, state_path / name
-        if name.startswith(s3_files.DIRECTORY):
-            s3_files.make_directories(state_path, place.parent)
         if source.exists() and not (any(place.iterdir()) if place.is_dir() else place.exists()):
             if source.is_dir():
                 source.chmod(0o755 if name == "tls" else 0o700)
             if source.stat().st_dev == place.parent.stat().st_dev:
                 source.rename(place)
-            else:  # images may have a disk of their own
+            else:
                 with source.open("rb") as unpacked, atomic_file.writing(place) as out:
                     shutil.copyfileobj(unpacked, out)
             atomic_file.sync_folder(place.parent)

@@ -8,6 +8,7 @@ SPEC = ServiceSpec(
     tables=("cells.tables",),
     operations=("cells.operations",),
     hooks={
+        "backup_notes": "cells.status:backup_notes",
         "sites": "cells.topology:sites_below",
         "choose_site": "cells.routing:decide",
         "with_resource_sites": "cells.parent.lookup:with_resource_sites",

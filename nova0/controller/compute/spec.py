@@ -1,6 +1,6 @@
 """Declares the compute service. Its API also carries nova0's own routes."""
 
-from nova0.controller.specs.model import Api, Catalog, Cells, Events, Mount, Quota, ServiceSpec
+from nova0.controller.specs.model import Api, Catalog, Cells, Events, Mount, Omitted, Quota, ServiceSpec
 
 SPEC = ServiceSpec(
     name="compute",
@@ -70,4 +70,5 @@ SPEC = ServiceSpec(
     ),
     cells=Cells.COPIED,
     parent_paths=("/v2/servers/", "/v2.1/servers/", "/nova0/v1/servers/", "/nova0/v1/tunnel/", "/nova0/v1/bandwidth/"),
+    omitted=(Omitted("server", "instance", "deleted_at IS NULL AND host IS NOT NULL"),),
 )

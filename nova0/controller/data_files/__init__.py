@@ -1,1 +1,1 @@
-"""The files that the database refers to: images, volume backups and the data of S3 objects."""
+"""The files that the database refers to, such as the data of images."""

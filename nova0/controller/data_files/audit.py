@@ -1,31 +1,34 @@
 """Compares the rows that name data files with the disk. The controller may be running.
 
-Each function takes its own snapshots. The database must have the current schema.
+`missing` and `unreferenced` take their own snapshots. The database must have the current schema.
 """
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
-
-import msgspec
+from typing import Any
 
 from nova0.controller.data_files import references
+from nova0.controller.data_files.index import Index, Resource
 from nova0.controller.db.sql.connection import Connection
 
 
-class Missing(msgspec.Struct, frozen=True):
+@dataclass(frozen=True)
+class Missing:
     """A resource whose data cannot be read, with the files that are absent from the state directory."""
 
-    kind: str
-    id: str
-    name: str
+    resource: Resource
     files: list[str]
+    index: Index
 
     def title(self) -> str:
-        if self.kind in (references.S3_OBJECT, references.S3_UPLOAD):
-            return f"{self.kind} {self.name}"
-        return f"{self.kind} {self.id}" + (f" ({self.name})" if self.name else "")
+        return self.index.title(self.resource)
+
+    def as_json(self) -> dict[str, Any]:
+        return self.resource._asdict() | {"files": self.files}
 
 
 def missing(store: Connection, *roots: Path) -> list[Missing]:
@@ -36,7 +39,18 @@ def missing(store: Connection, *roots: Path) -> list[Missing]:
     if not absent:
         return []
     with store.snapshot():  # A file that was deleted since the first snapshot has no owner in this one.
-        return [Missing(*resource, files) for resource, files in sorted(references.owners(store, absent).items())]
+        return owners(store, absent)
+
+
+def owners(store: Connection, absent: Collection[str]) -> list[Missing]:
+    """Return the resources that need any of these files. Call this in a transaction on `store`."""
+    found: dict[Resource, Missing] = {}
+    for data in references.declared(store):
+        index = references.index_of(data)
+        names = {name for name in absent if name.startswith(f"{data.directory.path}/")}
+        for name, resource in sorted(pair for pair in index.owners(store, names) if pair[0] in names) if names else ():
+            found.setdefault(resource, Missing(resource, [], index)).files.append(name)
+    return [found[resource] for resource in sorted(found)]
 
 
 def unreferenced(store: Connection, state_dir: Path) -> dict[str, int]:

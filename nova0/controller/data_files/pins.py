@@ -13,8 +13,10 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
+from nova0.controller.specs import registry
+from nova0.objects import state_files
+
 _COLLECTING, _SEALED = "pinning", "pinned"
-_MODES = {"images": 0o711, "objects": 0o700}  # Each directory may be on a file system of its own.
 
 
 def unlink(file: Path, data_directory: Path) -> None:
@@ -26,9 +28,9 @@ def unlink(file: Path, data_directory: Path) -> None:
 
 def begin(state_dir: Path) -> None:
     """Keep every file that is removed from now on. Call this before the snapshot is taken."""
-    for name, mode in _MODES.items():
-        (state_dir / name).mkdir(mode, exist_ok=True)
-        (state_dir / name / _COLLECTING).mkdir(0o700, exist_ok=True)
+    for directory in registry.directories():
+        (state_dir / directory.path).mkdir(directory.mode, parents=True, exist_ok=True)
+        (state_dir / directory.path / _COLLECTING).mkdir(0o700, exist_ok=True)
 
 
 def seal(state_dir: Path, names: Iterable[str]) -> dict[str, str]:
@@ -37,7 +39,7 @@ def seal(state_dir: Path, names: Iterable[str]) -> dict[str, str]:
     Return the path at which each file can be read. A file that was already lost before `begin` is left out."""
     paths = {}
     for name in names:
-        top, base = name.partition("/")[0], name.rpartition("/")[2]
+        top, base = state_files.directory_of(name).path, name.rpartition("/")[2]
         pin = state_dir / top / _COLLECTING / base
         with suppress(OSError):
             os.link(state_dir / name, pin)
@@ -47,14 +49,14 @@ def seal(state_dir: Path, names: Iterable[str]) -> dict[str, str]:
             paths[name] = f"{top}/{_SEALED}/{base}"
         elif is_there:
             paths[name] = name
-    for top in _MODES:
+    for top in (directory.path for directory in registry.directories()):
         (state_dir / top / _COLLECTING).rename(state_dir / top / _SEALED)
     return paths
 
 
 def release(state_dir: Path) -> None:
     """Remove all pins, including those of a process that was killed."""
-    for top in _MODES:
+    for top in (directory.path for directory in registry.directories()):
         collecting, sealed = state_dir / top / _COLLECTING, state_dir / top / _SEALED
         shutil.rmtree(sealed, ignore_errors=True)
         with suppress(OSError):

@@ -6,9 +6,7 @@ the disks in the guest, so the name and the type that EC2 shows have keys of the
 
 from __future__ import annotations
 
-import json
 from collections.abc import Sequence
-from contextlib import suppress
 
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.ec2 import kinds
@@ -19,14 +17,6 @@ from nova0.controller.servers import block_devices
 ROOT_DEVICE = "/dev/vda"
 ROOT_NAMES = (ROOT_DEVICE, "/dev/xvda", "/dev/sda1", "/dev/sda")
 NAME, TYPE = "ec2_device_name", "ec2_volume_type"
-
-
-def of_image(row: ImageRow, key: str = "snapshot_id") -> list[Item]:
-    """Return the image's mappings that have an ID under `key`, in Nova's form."""
-    with suppress(ValueError, TypeError, AttributeError, RecursionError):
-        listed = json.loads(row.properties.get(block_devices.PROPERTY, "[]"))
-        return [one for one in listed if isinstance(one.get(key), str)]
-    return []
 
 
 def is_root(mapping: Item) -> bool:
@@ -50,7 +40,7 @@ def images_using(account: Account, key: str, uuid: str) -> list[str]:
     return [
         kinds.image_id(account, row.id, kinds.image_prefix(row))
         for row in rows
-        if any(one[key] == uuid for one in of_image(row, key))
+        if any(one[key] == uuid for one in block_devices.listed_in(row, key))
     ]
 
 

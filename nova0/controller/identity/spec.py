@@ -19,4 +19,5 @@ SPEC = ServiceSpec(
     tables=("db.identity_tables",),
     events=(Events("identity", is_for_admins=True),),
     cells=Cells.COPIED,
+    keys=("token.key", "secrets/credential.key", "secrets/admin.password", "secrets/demo.password"),
 )

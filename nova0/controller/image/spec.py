@@ -1,6 +1,7 @@
 """Declares the image service."""
 
-from nova0.controller.specs.model import Api, Catalog, Cells, Events, Every, Mount, Quota, ServiceSpec
+from nova0.controller.specs.model import Api, Catalog, Cells, Data, Events, Every, Mount, Quota, ServiceSpec
+from nova0.objects import state_files
 
 SPEC = ServiceSpec(
     name="image",
@@ -31,4 +32,6 @@ SPEC = ServiceSpec(
     events=(Events("images"),),
     cells=Cells.COPIED,
     parent_paths=("/image/v2/images/",),
+    # Both backup formats have a section for images, which --no-images leaves empty.
+    data=(Data(state_files.IMAGES, "image.file_index:ImageIndex", "image", is_backed_up=False),),
 )

@@ -7,4 +7,7 @@ SPEC = ServiceSpec(
     layer=20,
     loaded_for=("certificate_authority",),
     tables=("pki.tables",),
+    hooks={
+        "carry_over_revocations": "pki.revocations:carry_over",
+    },
 )

@@ -28,11 +28,15 @@ from nova0.controller.db.migrations import runner
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.transfer import copying
 from nova0.controller.db.witness import StoreRefused
+from nova0.controller.hooks import Hook
 from nova0.controller.image import storage
+from nova0.controller.image.file_index import image_stores
+from nova0.controller.specs import registry
+from nova0.objects.state_files import IDENTITY
 from nova0.system import atomic_file
 
 STORE, MANIFEST, IMAGES = "store.sqlite", "backup.json", "images"
-IDENTITY = ("mesh", "secrets", "tls", "token.key", "volume.kek", "role.json")  # what makes a machine this controller
+NOTES: Hook[[Connection], list[str]] = Hook("backup_notes")
 
 
 class Manifest(msgspec.Struct, frozen=True):
@@ -144,12 +148,12 @@ def is_backup(file: Path) -> bool:
 
 def stored_images(store: Connection) -> list[str]:
     """Ids of those that should have a file."""
-    return [id for id, stores in references.image_stores(store).items() if storage.FILE in stores]
+    return [id for id, stores in image_stores(store).items() if storage.FILE in stores]
 
 
 def images_elsewhere(store: Connection) -> dict[str, str]:
     """Those whose bytes no backup has: id -> their image stores."""
-    return {id: ",".join(stores) for id, stores in references.image_stores(store).items() if storage.FILE not in stores}
+    return {id: ",".join(stores) for id, stores in image_stores(store).items() if storage.FILE not in stores}
 
 
 def left_out(elsewhere: dict[str, str]) -> list[str]:
@@ -161,16 +165,27 @@ def left_out(elsewhere: dict[str, str]) -> list[str]:
 def count_disks(store: Connection) -> dict[str, int]:
     """Count the objects whose data is not in the archive. The store may have an older schema."""
     tables = store.table_names()
-    sources = {
-        "server": "instance WHERE deleted_at IS NULL AND host IS NOT NULL",
-        "volume": "volume",
-        "volume snapshot": "volume_snapshot",
-        "volume backup": "volume_backup",
-        "S3 object": "s3_object",
-    }
     return {
-        name: store.rows(f"SELECT count(*) FROM {source}")[0][0] if source.split()[0] in tables else 0  # noqa: S608
-        for name, source in sources.items()
+        one.noun: store.rows(f"SELECT count(*) FROM {one.table} WHERE {one.where}")[0][0] if one.table in tables else 0  # noqa: S608
+        for spec in registry.specs()
+        for one in spec.omitted
+    }
+
+
+def notes(store: Connection) -> list[str]:
+    """Describe the resources that no kind of backup contains. The store may have an older schema."""
+    counts = count_disks(store)
+    nouns = [one.noun for spec in registry.specs() for one in spec.omitted if not one.in_full_backup]
+    lines = [f"not in the backup: {counts[noun]} {noun}{'s' * (counts[noun] > 1)}" for noun in nouns if counts[noun]]
+    return lines + [line for more in NOTES.each_declared(store) for line in more]
+
+
+def backed_up_files(store: Connection) -> dict[str, str]:
+    """Return the data files that a full backup saves by name, each with its noun. The schema may be older."""
+    tables = set(store.table_names())
+    declared = [data for spec in registry.specs() if tables.issuperset(spec.loaded_for) for data in spec.data]
+    return {
+        name: data.noun for data in declared if data.is_backed_up for name in references.index_of(data).files(store)
     }
 
 

@@ -9,10 +9,10 @@ from functools import partial
 from nova0.controller.conductor.operation import OperationContext
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.sql.connection import Connection
-from nova0.controller.ec2 import image_mappings
 from nova0.controller.errors import Conflict
 from nova0.controller.recovery.differences import Finding
 from nova0.controller.recovery.inventory import Inventory
+from nova0.controller.servers import block_devices
 from nova0.controller.volume import work
 from nova0.controller.volume.tables import VolumeSnapshotRow
 from nova0.mesh.errors import MeshError, UnknownMethod
@@ -81,6 +81,6 @@ def _set_error(inventory: Inventory, id: str) -> list[str]:
 def _images_by_snapshot() -> dict[str, list[str]]:
     found = defaultdict(list)
     for image in ImageRow.where("deleted_at IS NULL ORDER BY id"):
-        for one in image_mappings.of_image(image):
+        for one in block_devices.listed_in(image):
             found[one["snapshot_id"]].append(image.id)
     return found

@@ -6,15 +6,13 @@ Nothing is granted, and no resource is deleted. A user, project or domain that w
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import Any, NamedTuple, TypeVar
-
-from msgspec import structs
+from typing import Any, NamedTuple
 
 from nova0.controller.auth import expiry
 from nova0.controller.cells import topology
 from nova0.controller.cells.child.access import INVITATION_FACT
 from nova0.controller.compute.consoles.tokens import ConsoleTokenRow
-from nova0.controller.db.base_table import Table, new_id, now
+from nova0.controller.db.base_table import Table, new_id
 from nova0.controller.db.compute_tables import KeypairRow
 from nova0.controller.db.identity_tables import (
     ApplicationCredentialRow,
@@ -34,12 +32,13 @@ from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
 from nova0.controller.db.network_tables import RbacPolicyRow
 from nova0.controller.db.operation_tables import FactRow
 from nova0.controller.db.sql.connection import Connection
+from nova0.controller.db.transfer.comparison import Comparison
+from nova0.controller.hooks import Hook
 from nova0.controller.network.wireguard.tables import VpnClientRow, VpnRow
-from nova0.controller.pki.tables import AuthorityRow, CertificateRow
-from nova0.controller.s3.tables import BucketRow, ObjectRow, UploadRow
 from nova0.controller.volume.type_tables import VolumeTransferRow
 
-T = TypeVar("T", bound=Table)
+# A service withdraws the access that it manages, and yields a line for each withdrawal.
+CARRY_OVER: Hook[[Comparison], Iterator[str]] = Hook("carry_over_revocations")
 KINDS = (
     "passwords, users, projects, expiry times, roles, tokens, EC2 keys, application credentials, trusts, key pairs, "
     "certificates, VPN clients, a parent cloud's link, shared images, volume transfers and public S3 ACLs"
@@ -84,12 +83,11 @@ def carry_over(replaced: Connection) -> list[str]:
         comparison.grants,
         comparison.changed_grants,
         comparison.tokens,
-        comparison.certificates,
         comparison.parent,
         comparison.images,
-        comparison.public_data,
     )
-    return [line for step in steps for line in step()]
+    lines = [line for step in steps for line in step()]
+    return lines + [line for more in CARRY_OVER.each_declared(comparison) for line in more]
 
 
 def shared_again(replaced: Connection) -> list[str]:
@@ -107,19 +105,7 @@ def shared_again(replaced: Connection) -> list[str]:
     ]
 
 
-class _Comparison:
-    def __init__(self, replaced: Connection) -> None:
-        self._replaced = replaced
-
-    def later(self, table: type[T], condition: str = "TRUE", *values: Any) -> list[T]:
-        with self._replaced.bound():
-            return table.where(condition, *values)
-
-    def pairs(self, table: type[T], *key: str) -> list[tuple[T, T | None]]:
-        """Return each restored row with the row that has the same key in the replaced database."""
-        later = {tuple(getattr(row, name) for name in key): row for row in self.later(table)}
-        return [(row, later.get(tuple(getattr(row, name) for name in key))) for row in table.where("TRUE")]
-
+class _Comparison(Comparison):
     def accounts(self) -> Iterator[str]:
         tables: dict[str, Any] = {"user": UserRow, "project": ProjectRow, "domain": DomainRow}
         for kind, table in tables.items():
@@ -180,19 +166,6 @@ class _Comparison:
         if revoked:
             yield f"revoked tokens stay revoked ({len(revoked)})"
 
-    def certificates(self) -> Iterator[str]:
-        """Keep the revocation lists complete. A newer certificate is still valid, so it must remain revocable too."""
-        for authority in self.later(AuthorityRow):
-            if ProjectRow.one("id", authority.project_id) and not AuthorityRow.one("project_id", authority.project_id):
-                AuthorityRow.create(**authority.__data__)
-        for old, new in self.pairs(CertificateRow, "serial"):
-            if old.revoked_at is None and (new is None or new.revoked_at) and old.expires_at > now():
-                CertificateRow.change({"serial": old.serial}, revoked_at=new.revoked_at if new else now())
-                yield f"certificate {old.serial} is revoked"
-        for row in self.later(CertificateRow):
-            if AuthorityRow.one("project_id", row.project_id) and not CertificateRow.one("serial", row.serial):
-                CertificateRow.create(**row.__data__)
-
     def parent(self) -> Iterator[str]:
         with self._replaced.bound():
             new, invitation = topology.parent(), FactRow.one("name", INVITATION_FACT)
@@ -213,19 +186,3 @@ class _Comparison:
             if (old.status, new.status) == ("active", "deactivated"):
                 ImageRow.change({"id": old.id}, status=new.status)
                 yield f"image {old.id} is deactivated"
-
-    def public_data(self) -> Iterator[str]:
-        """Keep a bucket or a key public only if it is still public. Deleting it has also ended its publication."""
-        for old, new in self.pairs(BucketRow, "name", "project_id"):
-            if old.public and not (new and new.public):
-                BucketRow.change({"name": old.name}, public=False)
-                yield f"bucket {old.name} is private"
-        tables: tuple[Any, ...] = (ObjectRow, UploadRow)
-        for table in tables:
-            for row in table.where("attributes LIKE ?", '%"public"%'):
-                current: list[Any] = self.later(ObjectRow, 'bucket = ? AND "key" = ?', row.bucket, row.key)
-                pending: list[Any] = self.later(UploadRow, "id = ?", row.id) if table is UploadRow else []
-                if row.attributes.public and not any(one.attributes.public for one in (*current, *pending)):
-                    where = {"id": row.id} if table is UploadRow else {"bucket": row.bucket, "key": row.key}
-                    table.change(where, attributes=structs.replace(row.attributes, public=False))
-                    yield f"S3 object {row.bucket}/{row.key} is private"

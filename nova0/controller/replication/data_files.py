@@ -9,8 +9,8 @@ from functools import partial
 from nova0.controller.data_files import references
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Store
+from nova0.controller.specs import registry
 from nova0.mesh.errors import MeshError
-from nova0.objects.redundancy import SHARDS
 from nova0.replica.directory import Directory
 from nova0.rpcapi.replication import ControllerAPI, DataFilesAPI
 
@@ -27,7 +27,7 @@ class Synchronization:
         """Download what is missing or older here, and list in `outgoing` what the other controller lacks.
 
         `uncommitted` has further files that it needs. Raises MeshError or StoreUnavailable."""
-        for shard in SHARDS:
+        for shard in registry.shards():
             # A file exists before its row is committed, so a copy that is listed first is never taken for garbage.
             theirs = self._remote.list_files(shard)
             ours, wanted = self._local.list(shard), self._store.read(partial(references.files, DATABASE, shard))

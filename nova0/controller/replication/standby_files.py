@@ -8,8 +8,9 @@ from gevent.pool import Pool
 
 from nova0.controller.data_files import pins
 from nova0.controller.replication import data_files
+from nova0.controller.specs import registry
 from nova0.mesh.errors import MeshError
-from nova0.objects.redundancy import SHARDS
+from nova0.objects import state_files
 from nova0.replica.directory import Directory
 from nova0.rpcapi.replication import DataFilesAPI
 from nova0.system.threads import offload
@@ -33,7 +34,7 @@ class StandbyFiles:
 
     def refresh(self) -> None:
         """Ask the standby which files it has."""
-        self._theirs = {name: at for shard in SHARDS for name, at in self._remote.list_files(shard).items()}
+        self._theirs = {name: at for shard in registry.shards() for name, at in self._remote.list_files(shard).items()}
 
     def pin(self, wanted: set[str]) -> None:
         """Protect the files that must be sent from deletion. `pins.begin` must have preceded the snapshot."""
@@ -78,9 +79,12 @@ class StandbyFiles:
         return paths, sum(name in paths or name not in self._theirs for name in needed)
 
     def _was_replaced(self, name: str) -> bool:
-        """Return whether a name now stands for other data, as after a second upload. S3 never reuses a name."""
+        """Return whether a name now stands for other data, as after a second upload."""
         with suppress(FileNotFoundError):
-            return name.startswith("images/") and int((self._local.root / name).stat().st_mtime) != self._theirs[name]
+            return (
+                state_files.directory_of(name).reuses_names
+                and int((self._local.root / name).stat().st_mtime) != self._theirs[name]
+            )
         return False
 
     def _remove(self, names: set[str]) -> None:

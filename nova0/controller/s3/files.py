@@ -26,10 +26,11 @@ from nova0.controller.identity.credentials import KEY_FILE, Vault
 from nova0.controller.replication import second_copy
 from nova0.controller.s3.checksums import Checksum
 from nova0.controller.s3.tables import FileRow
+from nova0.objects import state_files
 from nova0.system import atomic_file
 from nova0.system.threads import offload
 
-DIRECTORY = "objects"
+DIRECTORY = state_files.OBJECTS.path
 BLOCK_BYTES = 1 << 20
 RESERVED_BYTES = 64 << 20  # This much disk space is left for the database.
 BATCH = 500

@@ -2,38 +2,38 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from pathlib import Path
 
-from nova0.controller.data_files.audit import Missing
-from nova0.controller.data_files.references import S3_OBJECT, S3_UPLOAD
+from nova0.controller.data_files.index import Resource
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.s3 import files
 from nova0.controller.s3.tables import BucketRow, FileRow, ObjectRow, UploadRow
 
-
-def keep_newer_versions(lost: Iterable[Missing], replaced: Connection, state_dir: Path) -> list[str]:
-    """Give each lost object the content that its key has in the replaced database, and return each BUCKET/KEY."""
-    kept = []
-    for old in filter(None, map(_object, lost)):
-        with replaced.bound():
-            bucket, new = BucketRow.one("name", old.bucket), _find(old.bucket, old.key)
-            parts = files.of(new.data_id) if new else []
-        if not (bucket and new and parts) or bucket.project_id != BucketRow.known("name", old.bucket).project_id:
-            continue
-        if all(files.path(state_dir, part.id).exists() for part in parts):
-            _delete_object(old)
-            _delete_upload(new.data_id)  # The backup may have been taken while this content was being uploaded.
-            FileRow.delete().where(FileRow.data_id == new.data_id).execute()
-            for part in parts:
-                FileRow.create(**part.__data__)
-            ObjectRow.create(**new.__data__)
-            _count(new.bucket, 1, new.size)
-            kept.append(f"{new.bucket}/{new.key}")
-    return kept
+S3_OBJECT, S3_UPLOAD = "S3 object", "S3 upload"
 
 
-def delete(lost: Missing) -> None:
+def keep_newer_version(lost: Resource, replaced: Connection, state_dir: Path) -> bool:
+    """Give a lost object the content that its key has in the replaced database. Return whether that was possible."""
+    if (old := _object(lost)) is None:
+        return False
+    with replaced.bound():
+        bucket, new = BucketRow.one("name", old.bucket), _find(old.bucket, old.key)
+        parts = files.of(new.data_id) if new else []
+    if not (bucket and new and parts) or bucket.project_id != BucketRow.known("name", old.bucket).project_id:
+        return False
+    if not all(files.path(state_dir, part.id).exists() for part in parts):
+        return False
+    _delete_object(old)
+    _delete_upload(new.data_id)  # The backup may have been taken while this content was being uploaded.
+    FileRow.delete().where(FileRow.data_id == new.data_id).execute()
+    for part in parts:
+        FileRow.create(**part.__data__)
+    ObjectRow.create(**new.__data__)
+    _count(new.bucket, 1, new.size)
+    return True
+
+
+def delete(lost: Resource) -> None:
     """Delete a lost object or upload, unless it has been replaced since. The hourly sweep removes its other files."""
     if row := _object(lost):
         _delete_object(row)
@@ -45,7 +45,7 @@ def _find(bucket: str, key: str) -> ObjectRow | None:
     return next(iter(ObjectRow.where('bucket = ? AND "key" = ?', bucket, key)), None)
 
 
-def _object(lost: Missing) -> ObjectRow | None:
+def _object(lost: Resource) -> ObjectRow | None:
     row = _find(*lost.name.split("/", 1)) if lost.kind == S3_OBJECT else None
     return row if row and row.data_id == lost.id else None
 

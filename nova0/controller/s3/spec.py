@@ -1,6 +1,7 @@
 """Declares the S3 object store."""
 
-from nova0.controller.specs.model import AwsApi, Catalog, Events, Every, Quota, ServiceSpec
+from nova0.controller.specs.model import AwsApi, Catalog, Data, Events, Every, Omitted, Quota, ServiceSpec
+from nova0.objects import state_files
 
 MAX_KEY_BYTES = 1024
 SPEC = ServiceSpec(
@@ -18,4 +19,7 @@ SPEC = ServiceSpec(
     ),
     periodic=(Every(3600, "s3.files:sweep"),),
     events=(Events("buckets"),),
+    data=(Data(state_files.OBJECTS, "s3.file_index:ObjectIndex", "S3 object"),),
+    omitted=(Omitted("S3 object", "s3_object"),),
+    hooks={"carry_over_revocations": "s3.revocations:carry_over"},
 )

@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import json
 import re
+from contextlib import suppress
 from typing import Any
 
+from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.errors import BadRequest
 from nova0.objects.devices import CHOICES
 
@@ -168,3 +170,11 @@ def _number(device: Device, name: str, field: str, usual: int) -> int:
     if abs(number) >= 2**31:
         raise BadRequest(f"{field}.{name}: {value!r:.40} is not an integer in the allowed range.")
     return number
+
+
+def listed_in(row: ImageRow, key: str = "snapshot_id") -> list[dict[str, Any]]:
+    """Return the image's mappings that have an ID under `key`, in Nova's form."""
+    with suppress(ValueError, TypeError, AttributeError, RecursionError):
+        listed = json.loads(row.properties.get(PROPERTY, "[]"))
+        return [one for one in listed if isinstance(one.get(key), str)]
+    return []

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from nova0.controller.specs.catalog_ids import id_of
+from nova0.objects.state_files import DataDirectory
 
 Reference = str  # It is `MODULE` or `MODULE:NAME`, relative to nova0.controller.
 
@@ -75,6 +76,24 @@ class Quota(NamedTuple):
     unified_name: str = ""  # This is its name among the unified limits of the Identity API, if that differs.
 
 
+class Data(NamedTuple):
+    """The files that a service's rows refer to. `index_class` is a subclass of `data_files.index.Index`."""
+
+    directory: DataDirectory
+    index_class: Reference
+    noun: str  # Messages use this word for a resource that has such files.
+    is_backed_up: bool = True  # Whether `nova0 backup --all` saves each file under its name.
+
+
+class Omitted(NamedTuple):
+    """Resources whose data is not in the tar file of `nova0 backup`, which therefore says how many there are."""
+
+    noun: str
+    table: str
+    where: str = "TRUE"
+    in_full_backup: bool = True
+
+
 class Every(NamedTuple):
     """A task that the leader runs periodically. It receives the store and the state directory."""
 
@@ -104,6 +123,9 @@ class ServiceSpec:
     tables: tuple[Reference, ...] = ()  # These modules define the tables.
     operations: tuple[Reference, ...] = ()  # These packages define the durable operations.
     quotas: tuple[Quota, ...] = ()
+    data: tuple[Data, ...] = ()
+    keys: tuple[str, ...] = ()  # Each of these files must match state_files.KEY_PATTERN.
+    omitted: tuple[Omitted, ...] = ()
     periodic: tuple[Every, ...] = ()
     events: tuple[Events, ...] = ()
     hooks: Mapping[str, Reference] = field(default_factory=dict)  # These implement the hooks of lower layers.

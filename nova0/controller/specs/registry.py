@@ -10,6 +10,7 @@ from typing import Any
 from nova0 import controller
 from nova0.controller.specs import core
 from nova0.controller.specs.model import Api, AwsApi, Cells, Events, Reference, ServiceSpec
+from nova0.objects.state_files import DataDirectory
 
 
 @cache
@@ -47,6 +48,16 @@ def aws_apis() -> dict[str, AwsApi]:
 def events() -> tuple[Events, ...]:
     """Return the kinds of change on the event stream."""
     return tuple(one for spec in specs() for one in spec.events)
+
+
+def directories() -> list[DataDirectory]:
+    """Return the data directories of all services. Several services can share one."""
+    return list({data.directory.path: data.directory for spec in specs() for data in spec.data}.values())
+
+
+def shards() -> list[str]:
+    """Return the shards of all data directories."""
+    return [shard for directory in directories() for shard in directory.shards]
 
 
 def resolve(reference: Reference) -> Any:

@@ -1,6 +1,7 @@
 """Declares the block storage service."""
 
-from nova0.controller.specs.model import Api, Catalog, Cells, Events, Mount, Quota, ServiceSpec
+from nova0.controller.specs.model import Api, Catalog, Cells, Data, Events, Mount, Omitted, Quota, ServiceSpec
+from nova0.objects import state_files
 
 SPEC = ServiceSpec(
     name="volume",
@@ -54,4 +55,11 @@ SPEC = ServiceSpec(
         "is_writing_to_image_store": "volume.backups.kept:is_being_created",
     },
     cells=Cells.PER_SITE,
+    data=(Data(state_files.IMAGES, "volume.backups.file_index:BackupIndex", "volume backup", is_backed_up=False),),
+    keys=("volume.kek",),
+    omitted=(
+        Omitted("volume", "volume"),
+        Omitted("volume snapshot", "volume_snapshot", in_full_backup=False),
+        Omitted("volume backup", "volume_backup", in_full_backup=False),
+    ),
 )

@@ -174,6 +174,8 @@ class Cloud:
         self.controller.upkeep.stop()
         self.controller.image_cleaner.stop()
         self.controller.metrics.stop()
+        self.controller.publisher.stop()
+        self.controller.cells.stop()
         self.net.kill(self.bus)
 
     def close(self) -> None:

@@ -114,7 +114,7 @@ def copy_image(
     row = account.get(kinds.IMAGE, source_image_id)
     if row.status != "active":
         raise AwsError("InvalidAMIID.Unavailable", f"The image {source_image_id} is not available.")
-    if row.owner != account.project_id and image_mappings.of_image(row):
+    if row.owner != account.project_id and block_devices.listed_in(row):
         raise AwsError("InvalidRequest", f"The image {source_image_id} has snapshots that belong to another account.")
     wanted = {key: value for key, value in row.properties.items() if not key.startswith(("os_glance", "img_signature"))}
     wanted |= {key: getattr(row, key) for key in ("disk_format", "container_format", "min_disk", "min_ram")}

@@ -20,6 +20,7 @@ from nova0.controller.errors import ApiError, AwsError
 from nova0.controller.formats.times import timestamp
 from nova0.controller.identity.signers import account_id
 from nova0.controller.image.service import images as service
+from nova0.controller.servers import block_devices
 
 ROOT_DEVICE = image_mappings.ROOT_DEVICE
 PROVIDER = "amazon"  # Public images have this owner alias, so that the usual searches find them.
@@ -58,7 +59,7 @@ def describe_images(
 @action("image DELETE /images/{id}")
 def deregister_image(account: Account, image_id: str, delete_associated_snapshots: bool = False) -> Item:
     row, result = _owned(account, image_id), dict[str, object](Return=True)
-    uuids = dict.fromkeys(one["snapshot_id"] for one in image_mappings.of_image(row))
+    uuids = dict.fromkeys(one["snapshot_id"] for one in block_devices.listed_in(row))
 
     def finish(caller: Caller) -> None:
         service.delete(caller, row.id)  # It also removes the file.
@@ -207,7 +208,7 @@ def _describe(account: Account, id: str, row: ImageRow) -> Item:
 
 def _mappings(row: ImageRow) -> list[Item]:
     """Return the image's block device mappings, the root first. A local root disk has no snapshot."""
-    listed = sorted(image_mappings.of_image(row), key=lambda one: not image_mappings.is_root(one))
+    listed = sorted(block_devices.listed_in(row), key=lambda one: not image_mappings.is_root(one))
     disks: list[tuple[str, Item]] = [
         (
             image_mappings.name_of(one),

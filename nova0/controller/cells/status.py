@@ -1,0 +1,19 @@
+"""Describes the cells in the reports of other features."""
+
+from __future__ import annotations
+
+from nova0.controller.db.sql.connection import Connection
+
+_SERVERS_BY_CELL = """
+    SELECT name, (SELECT count(*) FROM instance WHERE instance.cell = cell.name AND deleted_at IS NULL)
+    FROM cell ORDER BY name
+"""
+
+
+def backup_notes(store: Connection) -> list[str]:
+    """Name each cell, because a backup has none of its data. The store may have an older schema."""
+    return [
+        f"not in the backup: cell {name}, with {count} server{'s' * (count != 1)} and its volumes and networks; "
+        "run `nova0 backup --all` at that site"
+        for name, count in (store.rows(_SERVERS_BY_CELL) if "cell" in store.table_names() else ())
+    ]
