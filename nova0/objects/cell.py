@@ -17,6 +17,8 @@ from nova0.objects.states import PowerState, TaskState, VmState
 
 MAX_DEPTH = 4  # This is the number of levels of cells below the top cloud.
 MAX_SITES = 1000
+MAX_OBSTACLES = 20
+MAX_SENTENCE = 1000
 HOLD_S = 2.0  # A cell delays an answer for at most this long while it waits for a change.
 NAME_PATTERN = "[a-z][a-z0-9-]{0,30}"
 
@@ -27,6 +29,7 @@ Secret = Annotated[str, Meta(pattern=r"\A[0-9a-f]{64}\Z")]
 Digest = Annotated[str, Meta(pattern=r"\A[0-9a-f]{0,16}\Z")]
 Bucket = Annotated[str, Meta(pattern=r"\A[0-9a-f]{2}\Z")]  # A bucket has the servers whose IDs begin with these digits.
 Label = Annotated[str, Meta(pattern=r"\A[^\x00]*\Z", max_length=255)]  # PostgreSQL cannot store NUL.
+Sentence = Annotated[str, Meta(pattern=r"\A[^\x00]*\Z", max_length=MAX_SENTENCE)]
 Ancestors = Annotated[list[CloudId], Meta(min_length=1, max_length=MAX_DEPTH + 1)]
 
 
@@ -213,3 +216,20 @@ class ResourceSites(Message, frozen=True, kw_only=True):
 class ImageProgress(Message, frozen=True, kw_only=True):
     is_active: bool
     received: fields.Size = 0
+
+
+class Projects(Message, frozen=True, kw_only=True):
+    project_ids: Annotated[list[PathPart], Meta(min_length=1, max_length=10_000)]
+
+
+class Inventory(Message, frozen=True, kw_only=True):
+    """What some projects own at one site and below it. `blocking` counts what prevents the deletion of a project."""
+
+    resources: Annotated[dict[Label, Count], Meta(max_length=256)] = {}
+    blocking: Annotated[dict[Label, Count], Meta(max_length=256)] = {}
+    obstacles: Annotated[list[Sentence], Meta(max_length=MAX_OBSTACLES)] = []  # These would make a purge fail.
+
+
+class PurgeProgress(Message, frozen=True, kw_only=True):
+    is_finished: bool
+    error: Sentence = ""

@@ -17,17 +17,17 @@ from gevent.socket import wait_read  # noqa: E402
 from served import PASSWORD, served  # noqa: E402
 
 from nova0.controller.api import network  # noqa: E402
-from nova0.controller.db.migrations import runner  # noqa: E402
+from nova0.controller.db import migrations  # noqa: E402
 from nova0.controller.identity.bootstrap import bootstrap  # noqa: E402
-from tests import stores  # noqa: E402
+from tests import foreign_writes, stores  # noqa: E402
 
 ADDITIONS = Path(__file__).parents[1] / "additions/network"
 
 
 def add() -> None:
     network.__path__.append(str(ADDITIONS))
-    steps = [*runner.numbered(), *((int(path.name[:4]), path) for path in ADDITIONS.glob("*.sql"))]
-    runner.numbered = lambda: steps
+    migrations.__path__.append(str(ADDITIONS))
+    foreign_writes.OWN_TABLES["api"].add("widget")  # The plug-in has its table and its routes in one file.
 
 
 def main(folder: Path) -> None:

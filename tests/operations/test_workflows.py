@@ -2,8 +2,8 @@
 
 import pytest
 
+from nova0.controller import ownership
 from nova0.controller.conductor import workflow as base
-from nova0.controller.workflows.purge import RESOURCES
 from tests.operations.client import HOST
 from tests.operations.test_service_layer import populate
 from tests.operations.world import CONTROLLER, HOSTS
@@ -82,8 +82,8 @@ def test_a_purge_deletes_everything_of_one_project_despite_a_crash(world, number
     operation = ended(world, start(world, "purge", {"project_id": project}))
     assert crashed() and operation["status"] == "done", operation
     assert world.request("GET", f"/identity/v3/projects/{project}").status_code == 404
-    owners = [owner for name, (_, owner, _) in RESOURCES.items() if name != "servers"]
-    assert world.store.read(lambda: [one for one in owners if one.model.select().where(one == project).count()]) == []
+    assert world.store.read(lambda: [one.name for one in ownership.kinds() if ownership.ids(one, [project])]) == []
+    assert world.sql("SELECT id FROM ec2_record WHERE project_id = ?", project) == []
     assert (world.show(server)["status"], world.show(other)["status"]) == ("gone", "ACTIVE")
 
 

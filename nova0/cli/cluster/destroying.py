@@ -32,8 +32,7 @@ class Counted:
     servers: list[str]  # names
     projects: int  # that have servers
     elsewhere: list[str]  # other hosts
-    images: int
-    networks: int
+    resources: str  # This lists the resources of all projects.
 
 
 def destroy(args: argparse.Namespace) -> int:
@@ -111,7 +110,7 @@ def _question(args: argparse.Namespace, state_path: Path, there: Counted) -> str
     if there.elsewhere:
         what += f", the guests on {', '.join(there.elsewhere)} (if reachable)"
     if args.purge:
-        what += f"; all of {state_path}: the database with {there.networks} networks, {there.images} images, all users"
+        what += f"; all of {state_path}: the database with {there.resources or 'no resources'}, all users"
         what += " and the cluster's keys"
         if volumes := take_down.volumes_here(state_path):
             what += f"; {volumes} on this machine"
@@ -129,6 +128,7 @@ def _answering(args: argparse.Namespace) -> set[str]:
 
 def _count(state_path: Path, answering: set[str]) -> Counted:
     """As the store has it, whether or not its controller runs. Raises Failure on a store that cannot be read."""
+    from nova0.controller import ownership
     from nova0.mesh.membership import peer_files
     from nova0.mesh.trust import identity
     from nova0.mesh.trust.tombstones import Tombstones
@@ -140,19 +140,18 @@ def _count(state_path: Path, answering: set[str]) -> Counted:
         out = set(tombstones.for_good) - here - answering
     access.refuse_forgotten_option(state_path)
     if not CONF.store and not (state_path / "store.sqlite").exists():
-        return Counted([], 0, [], 0, 0)
+        return Counted([], 0, [], "")
     try:
         with access.snapshot(state_path) as store:
             query = "SELECT name, project_id FROM instance WHERE deleted_at IS NULL ORDER BY id"
             servers = store.execute_sql(query).fetchall()
             hosts = [name for (name,) in store.execute_sql("SELECT host FROM host ORDER BY host")]
-            images = store.execute_sql("SELECT count(*) FROM image WHERE deleted_at IS NULL").fetchone()[0]
-            networks = store.execute_sql("SELECT count(*) FROM network").fetchone()[0]
+            resources = ownership.describe(ownership.of_cloud(store))
     except Failure as error:
         raise Failure(f"the database cannot be read ({error.message}): nothing was removed") from error
     names = ["".join(c if c.isprintable() else "?" for c in name) for name, _ in servers]
     others = [name for name in hosts if name != me and name not in out]
-    return Counted(names, len({project for _, project in servers}), others, images, networks)
+    return Counted(names, len({project for _, project in servers}), others, resources)
 
 
 def _delete_servers(args: argparse.Namespace, state_path: Path, facts: dict[str, Any]) -> None:

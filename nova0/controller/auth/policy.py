@@ -27,6 +27,7 @@ _DELETIONS = {
     "image DELETE /images/{id}",
     "network DELETE /networks/{id}",
 }
+_INVENTORY = "compute GET /inventory"  # The confirmation of a purge or a reset needs it.
 # A workflow uses several services. A role gets it by name or through its main calls, not by a Compute wildcard.
 WORKFLOW_CALLS = {
     "compute POST /operations/drain": {
@@ -39,6 +40,7 @@ WORKFLOW_CALLS = {
     },
     "compute POST /operations/purge": _DELETIONS | {"identity DELETE /projects/{id}", "identity DELETE /users/{id}"},
     "compute POST /operations/reset": _DELETIONS,
+    _INVENTORY: _DELETIONS,
     "compute POST /projects/{id}/default-network": {"network POST /networks", "network POST /security-group-rules"},
 }
 _FOLLOWING_CALLS = ("compute GET /operations/{id}", "compute POST /operations/{id}/cancel")
@@ -104,6 +106,8 @@ class Policy:
             }
         if role.everywhere:
             granted |= {call for call, parts in WORKFLOW_CALLS.items() if parts <= granted}
+        if granted & {"compute POST /operations/purge", "compute POST /operations/reset"}:
+            granted.add(_INVENTORY)
         if granted & WORKFLOW_CALLS.keys():
             for call in _FOLLOWING_CALLS:
                 self._grants.setdefault(call, {})[name.lower()] = False

@@ -8,6 +8,7 @@ SPEC = ServiceSpec(
     tables=("cells.tables",),
     operations=("cells.operations",),
     hooks={
+        "cell_inventories": "cells.parent.projects:inventories",
         "backup_notes": "cells.status:backup_notes",
         "sites": "cells.topology:sites_below",
         "choose_site": "cells.routing:decide",
@@ -17,4 +18,5 @@ SPEC = ServiceSpec(
         "open_remote_console": "cells.parent.streams:open_console",
         "open_remote_tunnel": "cells.parent.streams:open_tunnel",
     },
+    parts=("cell_copy",),
 )

@@ -1,6 +1,17 @@
 """Declares the compute service. Its API also carries nova0's own routes."""
 
-from nova0.controller.specs.model import Api, Catalog, Cells, Events, Mount, Omitted, Quota, ServiceSpec
+from nova0.controller.specs.model import (
+    Api,
+    Catalog,
+    Cells,
+    Dependent,
+    Events,
+    Mount,
+    Omitted,
+    Owned,
+    Quota,
+    ServiceSpec,
+)
 
 SPEC = ServiceSpec(
     name="compute",
@@ -71,4 +82,32 @@ SPEC = ServiceSpec(
     cells=Cells.COPIED,
     parent_paths=("/v2/servers/", "/v2.1/servers/", "/nova0/v1/servers/", "/nova0/v1/tunnel/", "/nova0/v1/bandwidth/"),
     omitted=(Omitted("server", "instance", "deleted_at IS NULL AND host IS NOT NULL"),),
+    owned=(
+        Owned(
+            "servers",
+            "instance",
+            "compute.service.server_actions:force_delete",
+            quota="instances",
+            id="uuid",
+            live="deleted_at IS NULL",
+            deleting="coalesce(task_state, '') = 'deleting'",
+            lingering="host IS NOT NULL AND uuid IN (SELECT device_id FROM port)",
+            is_mirrored=True,
+        ),
+        Owned(
+            "server groups",
+            "server_group",
+            "compute.service.server_groups:delete",
+            quota="server_groups",
+            id="uuid",
+            blocks="FALSE",
+        ),
+    ),
+    dependents=(Dependent("server_group"), Dependent("backup_plan"), Dependent("quota"), Dependent("user_quota")),
+    history=("past_instance", "instance_action", "migration"),
+    hooks={
+        "purge_obstacles": "compute.purge:obstacles",
+        "release_project": "compute.purge:release_project",
+        "release_user": "compute.purge:release_user",
+    },
 )

@@ -18,6 +18,7 @@ from nova0.controller.db.changes.publication import Publication, publish_rows
 from nova0.controller.db.sql.connection import DATABASE, CurrentConnection, Result
 from nova0.controller.db.store import changes_wanted
 from nova0.controller.specs import registry
+from nova0.system import plugins
 
 LOG = logging.getLogger(__name__)
 _NON_FINITE_FLOAT = re.compile(rb"\xcb[\x7f\xff][\xf0-\xff]")  # This starts a float 64 with all exponent bits set.
@@ -320,7 +321,10 @@ def now() -> float:
 
 
 def declared() -> list[type[Table]]:
-    """Import and return the tables of all services."""
+    """Import and return the tables of all services. A plug-in can define one in the file of its routes."""
+    for reference in (one for api in registry.apis().values() for mount in api.mounts for one in mount.routes):
+        if hasattr(package := registry.resolve(reference), "__path__"):
+            list(plugins.modules(package.__name__))
     for spec in registry.specs():
         for module in spec.tables:
             registry.resolve(module)

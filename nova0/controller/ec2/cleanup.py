@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from pathlib import Path
 
-from nova0.controller.caller import Caller, transactional
+from nova0.controller.caller import Caller
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import KeypairRow
@@ -24,12 +24,6 @@ def sweep(store: Store, state_dir: Path | None = None) -> None:
         stale = store.read(partial(_stale, project_id))  # IDs are never reused, so these stay stale.
         for start in range(0, len(stale), BATCH):
             store.write(partial(_delete, project_id, stale[start : start + BATCH]))
-
-
-@transactional
-def delete_all(caller: Caller, project_id: str) -> None:
-    """Remove all records of a project that is being emptied."""
-    RecordRow.delete().where(RecordRow.project_id == project_id).execute()
 
 
 def _stale(project_id: str) -> list[str]:

@@ -1,6 +1,6 @@
 """Declares the EC2 front end, which stores only what the OpenStack services have no place for."""
 
-from nova0.controller.specs.model import AwsApi, Every, ServiceSpec
+from nova0.controller.specs.model import AwsApi, Dependent, Every, ServiceSpec
 
 SPEC = ServiceSpec(
     name="ec2",
@@ -13,4 +13,5 @@ SPEC = ServiceSpec(
     hooks={
         "refers_to_spare": "ec2.server_records:exist",
     },
+    dependents=(Dependent("ec2_record", on_reset=True),),
 )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from nova0.controller.auth import expiry
 from nova0.controller.db.identity_tables import DomainRow, ProjectRow
 from nova0.controller.errors import Conflict
+from nova0.controller.identity.service import domains
 from nova0.objects.cell import ProjectCopy
 
 
@@ -30,3 +31,11 @@ def save_project(copy: ProjectCopy, domain_id: str) -> bool:
     elif (row.name, row.extra) != (name, extra):
         ProjectRow.change({"id": copy.id}, name=name, extra=extra)
     return row is None
+
+
+def delete_project(project_id: str) -> None:
+    """Delete the copy of a project. Raise Conflict or Forbidden if it has resources or subprojects, or is immutable."""
+    if ProjectRow.where("parent_id = ? LIMIT 1", project_id):
+        raise Conflict(f"Project {project_id} has subprojects.")
+    if row := ProjectRow.one("id", project_id):
+        domains.remove_project(row)

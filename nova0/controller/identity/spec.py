@@ -1,6 +1,6 @@
 """Declares the identity service: domains, projects, users, credentials and the catalog."""
 
-from nova0.controller.specs.model import Api, Catalog, Cells, Events, Mount, ServiceSpec
+from nova0.controller.specs.model import Api, Catalog, Cells, Dependent, Events, Mount, ServiceSpec
 
 SPEC = ServiceSpec(
     name="identity",
@@ -20,4 +20,11 @@ SPEC = ServiceSpec(
     events=(Events("identity", is_for_admins=True),),
     cells=Cells.COPIED,
     keys=("token.key", "secrets/credential.key", "secrets/admin.password", "secrets/demo.password"),
+    dependents=(
+        Dependent("application_credential"),
+        Dependent("credential"),
+        Dependent("trust"),
+        Dependent("role_assignment", "target_id"),
+        Dependent("unified_limit", "owner_id"),
+    ),
 )

@@ -1,6 +1,18 @@
 """Declares the image service."""
 
-from nova0.controller.specs.model import Api, Catalog, Cells, Data, Events, Every, Mount, Quota, ServiceSpec
+from nova0.controller.specs.model import (
+    Api,
+    Catalog,
+    Cells,
+    Data,
+    Dependent,
+    Events,
+    Every,
+    Mount,
+    Owned,
+    Quota,
+    ServiceSpec,
+)
 from nova0.objects import state_files
 
 SPEC = ServiceSpec(
@@ -34,4 +46,20 @@ SPEC = ServiceSpec(
     parent_paths=("/image/v2/images/",),
     # Both backup formats have a section for images, which --no-images leaves empty.
     data=(Data(state_files.IMAGES, "image.file_index:ImageIndex", "image", is_backed_up=False),),
+    owned=(
+        Owned(
+            "images",
+            "image",
+            "image.purge:delete_image",
+            quota="image_count_total",
+            owner="owner",
+            live="deleted_at IS NULL",
+        ),
+    ),
+    dependents=(Dependent("image_member", "member_id"), Dependent("metadef_namespace", "owner")),
+    history=("image_task",),
+    hooks={
+        "purge_obstacles": "image.purge:obstacles",
+        "release_project": "image.catalogue:delete_empty",
+    },
 )

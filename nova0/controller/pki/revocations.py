@@ -22,3 +22,8 @@ def carry_over(comparison: Comparison) -> Iterator[str]:
     for row in comparison.later(CertificateRow):
         if AuthorityRow.one("project_id", row.project_id) and not CertificateRow.one("serial", row.serial):
             CertificateRow.create(**row.__data__)
+
+
+def release_user(user_id: str) -> None:
+    """Revoke the certificates of a user who is being deleted."""
+    CertificateRow.change({"user_id": user_id, "revoked_at": None}, revoked_at=now())

@@ -1,6 +1,6 @@
 """Declares the certificate authorities of projects. Their routes are part of the Compute API."""
 
-from nova0.controller.specs.model import ServiceSpec
+from nova0.controller.specs.model import Dependent, ServiceSpec
 
 SPEC = ServiceSpec(
     name="pki",
@@ -8,6 +8,8 @@ SPEC = ServiceSpec(
     loaded_for=("certificate_authority",),
     tables=("pki.tables",),
     hooks={
+        "release_user": "pki.revocations:release_user",
         "carry_over_revocations": "pki.revocations:carry_over",
     },
+    dependents=(Dependent("certificate_authority"), Dependent("certificate")),
 )

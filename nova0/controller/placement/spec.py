@@ -23,4 +23,5 @@ SPEC = ServiceSpec(
     ),
     catalog=(Catalog("placement", "placement", "/placement"),),
     tables=("db.placement_tables",),
+    history=("consumer",),  # Its project is any text that the writer of the allocations has chosen.
 )

@@ -101,3 +101,12 @@ def check_tags(tags: dict[str, str], max_count: int) -> None:
     for key, value in tags.items():
         if not (0 < len(key) <= 128 and len(value) <= 256 and (key + value).isprintable()):
             raise AwsError("InvalidTag", "A tag's key has 1 to 128 printable characters, and its value at most 256.")
+
+
+def purge(caller: Caller, name: str) -> None:
+    """Delete a bucket with its objects, unless it is gone already."""
+    try:
+        delete(caller, name, force=True)
+    except AwsError as error:
+        if error.kind != "NoSuchBucket":
+            raise

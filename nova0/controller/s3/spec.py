@@ -1,6 +1,6 @@
 """Declares the S3 object store."""
 
-from nova0.controller.specs.model import AwsApi, Catalog, Data, Events, Every, Omitted, Quota, ServiceSpec
+from nova0.controller.specs.model import AwsApi, Catalog, Data, Events, Every, Omitted, Owned, Quota, ServiceSpec
 from nova0.objects import state_files
 
 MAX_KEY_BYTES = 1024
@@ -22,4 +22,5 @@ SPEC = ServiceSpec(
     data=(Data(state_files.OBJECTS, "s3.file_index:ObjectIndex", "S3 object"),),
     omitted=(Omitted("S3 object", "s3_object"),),
     hooks={"carry_over_revocations": "s3.revocations:carry_over"},
+    owned=(Owned("buckets", "s3_bucket", "s3.buckets:purge", quota="s3_buckets", id="name"),),
 )

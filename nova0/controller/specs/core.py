@@ -9,4 +9,5 @@ SPEC = ServiceSpec(
     tables=("db.operation_tables",),
     operations=("workflows",),
     events=(Events("quotas"), Events("hosts", is_for_admins=True), Events("operations")),
+    history=("operation", "outbox"),
 )

@@ -67,6 +67,31 @@ class Cells(enum.Enum):
     PER_SITE = enum.auto()  # Each site has its own resources, and the parent forwards /cells/NAME/API to it.
 
 
+class Owned(NamedTuple):
+    """A kind of resource that projects own. The fields from `live` to `order` are SQL for its table."""
+
+    name: str  # The inventory and the messages use this plural.
+    table: str
+    delete: Reference  # A purge calls this function with an administrator and an ID. It may finish later.
+    quota: str = ""  # This quota limits the number of these resources.
+    id: str = "id"
+    owner: str = "project_id"
+    live: str = "TRUE"  # The other rows are history.
+    blocks: str = "TRUE"  # These rows prevent the deletion of their project.
+    deleting: str = "FALSE"  # These rows are about to disappear.
+    lingering: str = "FALSE"  # These rows are deleted but still hold other resources, so a purge waits for them.
+    order: str = "created_at DESC"  # A resource can depend on an older one of its kind.
+    is_mirrored: bool = False  # A parent has its own row for each one in a cell, so it does not count them again.
+
+
+class Dependent(NamedTuple):
+    """Rows that are deleted with the project whose ID is in `column`."""
+
+    table: str
+    column: str = "project_id"
+    on_reset: bool = False  # They describe resources, so a reset of the project deletes them too.
+
+
 class Quota(NamedTuple):
     """A limit for each project, where -1 means no limit. With `help`, the default is an option of [quota]."""
 
@@ -122,6 +147,10 @@ class ServiceSpec:
     calls: Mapping[str, str] = field(default_factory=dict)  # These calls of policy_file have no route. Each has a role.
     tables: tuple[Reference, ...] = ()  # These modules define the tables.
     operations: tuple[Reference, ...] = ()  # These packages define the durable operations.
+    owned: tuple[Owned, ...] = ()  # A purge deletes them in this order.
+    dependents: tuple[Dependent, ...] = ()
+    parts: tuple[str, ...] = ()  # The rows of these tables name a project, but are deleted with another resource.
+    history: tuple[str, ...] = ()  # The rows of these tables name a project, and outlive it.
     quotas: tuple[Quota, ...] = ()
     data: tuple[Data, ...] = ()
     keys: tuple[str, ...] = ()  # Each of these files must match state_files.KEY_PATTERN.

@@ -1,6 +1,18 @@
 """Declares the block storage service."""
 
-from nova0.controller.specs.model import Api, Catalog, Cells, Data, Events, Mount, Omitted, Quota, ServiceSpec
+from nova0.controller.specs.model import (
+    Api,
+    Catalog,
+    Cells,
+    Data,
+    Dependent,
+    Events,
+    Mount,
+    Omitted,
+    Owned,
+    Quota,
+    ServiceSpec,
+)
 from nova0.objects import state_files
 
 SPEC = ServiceSpec(
@@ -49,6 +61,8 @@ SPEC = ServiceSpec(
     ),
     events=(Events("volumes", follows_project=True),),
     hooks={
+        "purge_obstacles": "volume.purge:obstacles",
+        "release_project": "volume.purge:release_project",
         "before_server_task": "volume.migration.holds:refuse_server_task",
         "attached_volumes": "volume.attachments:of_server",
         "volumes_reading_image": "volume.work:using_image",
@@ -62,4 +76,21 @@ SPEC = ServiceSpec(
         Omitted("volume snapshot", "volume_snapshot", in_full_backup=False),
         Omitted("volume backup", "volume_backup", in_full_backup=False),
     ),
+    owned=(
+        Owned("volumes", "volume", "volume.purge:delete_volume", quota="volumes", deleting="status = 'deleting'"),
+        Owned(
+            "volume snapshots",
+            "volume_snapshot",
+            "volume.service.snapshots:force_delete",
+            quota="snapshots",
+            deleting="status = 'deleting'",
+        ),
+        Owned("backups", "volume_backup", "volume.service.backups:force_delete", quota="backups"),
+    ),
+    dependents=(
+        Dependent("volume_default_type"),
+        Dependent("volume_message"),
+        Dependent("volume_transfer", on_reset=True),
+    ),
+    history=("volume_usage",),
 )

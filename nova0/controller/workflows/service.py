@@ -6,7 +6,9 @@ from typing import Any
 
 import msgspec
 
+from nova0.controller import ownership
 from nova0.controller.caller import Caller, service_call, transactional
+from nova0.controller.cells.child import projects as cell_projects
 from nova0.controller.compute.hosts import compute_services
 from nova0.controller.conductor import cancellation, kinds
 from nova0.controller.conductor.workflow import SUBJECT_KIND, Workflow
@@ -21,7 +23,8 @@ from nova0.controller.volume.scheduler import pools
 from nova0.controller.volume.type_tables import VolumeServiceRow
 from nova0.controller.workflows.create_class import ClassState, CreateClass, find_account
 from nova0.controller.workflows.drain import Drain, DrainState
-from nova0.controller.workflows.purge import Purge, PurgeState, Reset
+from nova0.controller.workflows.purge import Empty, Purge, PurgeState, Reset
+from nova0.objects.cell import MAX_SENTENCE, Inventory, PurgeProgress
 
 DRAIN_REASON = "nova0 drain"
 MAX_LISTED = 200
@@ -66,27 +69,60 @@ def drain(caller: Caller, host: str, *, restart: bool = False) -> OperationRow:
     return Drain.record(caller.context, f"host:{host}", DrainState(label=host, restart=restart))
 
 
+@service_call("compute GET /inventory", needs="admin", resource="project")
+def inventory(caller: Caller, *, project_id: str | None = None, class_name: str | None = None) -> Inventory:
+    """Return what a purge or a reset would delete, and what prevents that."""
+    _, state = caller.store.read(lambda: _target(caller, project_id, class_name))
+    return ownership.inventory(caller.services, state.project_ids)
+
+
 @service_call("compute POST /operations/purge", needs="admin", resource="project")
-@transactional
 def purge(caller: Caller, *, project_id: str | None = None, class_name: str | None = None) -> OperationRow:
     """Start to delete a project or a class with all of its resources."""
-    subject, state = _target(caller, project_id, class_name)
-    if caller.context.project_id in state.project_ids or caller.context.user_id in state.user_ids:
-        raise Conflict("You cannot purge the project or the user that you are signed in with. Nothing was deleted.")
-    for id in state.project_ids:
-        project = ProjectRow.known("id", id)
-        attributes.check_deletable(project, "project")
-        if ProjectRow.where("parent_id = ? LIMIT 1", id):
-            raise Conflict(f"The project {project.name} has subprojects: delete them first. Nothing was deleted.")
-    return _running(Purge, subject) or Purge.record(caller.context, subject, state)
+
+    def target() -> tuple[str, PurgeState]:
+        subject, state = _target(caller, project_id, class_name)
+        if caller.context.project_id in state.project_ids or caller.context.user_id in state.user_ids:
+            raise Conflict("You cannot purge the project or the user that you are signed in with. Nothing was deleted.")
+        for id in state.project_ids:
+            project = ProjectRow.known("id", id)
+            attributes.check_deletable(project, "project")
+            if ProjectRow.where("parent_id = ? LIMIT 1", id):
+                raise Conflict(f"The project {project.name} has subprojects: delete them first. Nothing was deleted.")
+        return subject, state
+
+    return _start_deletion(caller, Purge, *caller.store.read(target))
 
 
 @service_call("compute POST /operations/reset", needs="admin", resource="project")
-@transactional
 def reset(caller: Caller, *, project_id: str | None = None, class_name: str | None = None) -> OperationRow:
     """Start to delete the resources of a project or a class. The accounts and quotas remain."""
-    subject, state = _target(caller, project_id, class_name)
-    return _running(Reset, subject) or Reset.record(caller.context, subject, state)
+    return _start_deletion(caller, Reset, *caller.store.read(lambda: _target(caller, project_id, class_name)))
+
+
+def empty_for_parent(caller: Caller, purge_id: str, project_ids: list[str]) -> PurgeProgress:
+    """Start this cell's part of the parent's purge or reset, unless it has started, and return its progress."""
+    subject = f"parent:{purge_id}"
+    state = PurgeState(label="projects of the parent", project_ids=cell_projects.of_parent(caller, project_ids))
+    started = caller.store.read(lambda: OperationRow.where("subject = ?", subject))
+    row = (
+        started[0]
+        if started
+        else caller.store.write(lambda: _running(Empty, subject) or Empty.record(caller.context, subject, state))
+    )
+    if row.state in (*UNFINISHED, "done"):
+        return PurgeProgress(is_finished=row.state == "done")
+    return PurgeProgress(is_finished=True, error=(row.error or row.state)[:MAX_SENTENCE])
+
+
+def _start_deletion(caller: Caller, kind: type[Empty], subject: str, state: PurgeState) -> OperationRow:
+    if running := caller.store.read(lambda: _running(kind, subject)):
+        return running
+    if obstacles := ownership.inventory(caller.services, state.project_ids).obstacles:
+        raise Conflict(
+            f"The resources of {state.label} cannot be deleted: {'; '.join(obstacles)}. Nothing was deleted."
+        )
+    return caller.store.write(lambda: _running(kind, subject) or kind.record(caller.context, subject, state))
 
 
 @service_call("compute POST /operations/create-class", needs="admin", resource="class")

@@ -1,6 +1,6 @@
 // Long operations run on the controller. The web UI only starts, shows and cancels them.
 import { nova0 } from "./api.js";
-import { attempt, toast } from "./dialog.js";
+import { ask, attempt, toast } from "./dialog.js";
 import { t } from "./language.js";
 import { operationEnded, useData } from "./live.js";
 import { html } from "./view.js";
@@ -17,6 +17,17 @@ const labelOf = (operation) => LABELS[operation.kind](operation.subject);
 /** Starts an operation and returns when it is recorded. */
 export async function startOperation(kind, body, success) {
   reportEnd((await nova0.post(`/operations/${kind}`, body)).operation, success);
+}
+
+/** Opens the confirmation of a purge or a reset with the inventory of `target`, or reports what prevents it. */
+export function askToDelete(target, question) {
+  attempt(async () => {
+    const { resources, obstacles } = await nova0.get(`/inventory?${new URLSearchParams(target)}`);
+    if (obstacles.length) throw new Error([t("Nothing can be deleted yet:"), ...obstacles].join("\n"));
+    const rows = Object.entries(resources).filter(([, count]) => count);
+    const list = rows.length > 0 && html`<ul lang="en">${rows.map(([kind, count]) => html`<li key=${kind}>${kind}: ${count}</li>`)}</ul>`;
+    ask({ ...question, text: html`<p>${question.text}</p>${list}` });
+  })();
 }
 
 /** Shows a toast when the operation ends, if the tab is still open. */

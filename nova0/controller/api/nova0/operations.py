@@ -73,6 +73,23 @@ def drain(request: Request) -> dict[str, Any]:
     return {"operation": view(service.drain(request, **request.body))}
 
 
+@route(
+    "GET",
+    "/inventory",
+    needs="admin",
+    query=_TARGET["properties"],
+    query_strict="2.1",
+    also=(404,),
+    returns={"resources": object, "obstacles": [str]},
+)
+def inventory(request: Request) -> dict[str, Any]:
+    """Count what a purge or a reset of a project or a class would delete, and name the obstacles."""
+    found = service.inventory(
+        request, project_id=request.query.get("project_id"), class_name=request.query.get("class")
+    )
+    return {"resources": found.resources, "obstacles": found.obstacles}
+
+
 @starts("/operations/purge", body=_TARGET)
 def purge(request: Request) -> dict[str, Any]:
     row = service.purge(request, project_id=request.body.get("project_id"), class_name=request.body.get("class"))

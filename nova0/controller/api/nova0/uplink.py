@@ -16,6 +16,7 @@ from nova0.controller.cells.child import access, images, projects, reports, serv
 from nova0.controller.errors import ApiError, BadRequest
 from nova0.controller.formats import validation as v
 from nova0.controller.numbers import whole
+from nova0.controller.workflows import service as workflows
 from nova0.objects import cell
 from nova0.objects.image import ImageRef
 
@@ -61,6 +62,24 @@ def find_resources(request: Request) -> dict[str, Any]:
 @uplink("PUT", "/uplink/project", success=204)
 def save_project(request: Request) -> None:
     projects.save(request, _body(request, cell.ProjectCopy))
+
+
+@uplink("DELETE", "/uplink/projects/<id>", success=204)
+def delete_project(request: Request, id: str) -> None:
+    projects.delete(request, id)
+
+
+@uplink("POST", "/uplink/inventory")
+def count_resources(request: Request) -> dict[str, Any]:
+    """Count the resources of some of the parent's projects, and name the obstacles to their deletion."""
+    return _plain(projects.inventory(request, _body(request, cell.Projects).project_ids))
+
+
+@uplink("PUT", "/uplink/purges/<id>")
+def purge(request: Request, id: str) -> dict[str, Any]:
+    """Start to delete the resources of some of the parent's projects. A repeated request returns the progress."""
+    project_ids = _body(request, cell.Projects).project_ids
+    return _plain(workflows.empty_for_parent(request, _checked(id, _SERVER_ID), project_ids))
 
 
 @uplink("GET", "/uplink/servers/<id>")

@@ -116,6 +116,8 @@ class Updater:
             try:
                 if message:
                     link.call("PUT", f"{UPLINK}/project", message, NoneType, timeout_s=timeout_s)
+                else:
+                    _delete_project(link, project_id, timeout_s)
             except CellRefusal as error:
                 if self._refusals.get(project_id) != error.message:
                     LOG.warning("the copy of project %s cannot be updated: %s", project_id, error.message)
@@ -148,6 +150,15 @@ class Updater:
                 CellCopyRow.delete_by_id((self._cell, kind, id))
             else:
                 CellCopyRow.change({"cell": self._cell, "kind": kind, "id": id}, version=version)
+
+
+def _delete_project(link: Link, project_id: str, timeout_s: float) -> None:
+    """Have a cell delete its copy of a deleted project. A cell of an earlier release keeps it."""
+    try:
+        link.call("DELETE", f"{UPLINK}/projects/{project_id}", None, NoneType, timeout_s=timeout_s)
+    except CellRefusal as error:
+        if error.code != 404:
+            raise
 
 
 def _describe_update(project_id: str, versions: dict[tuple[str, str], str | None]) -> ProjectCopy | None:

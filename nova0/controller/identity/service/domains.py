@@ -7,13 +7,12 @@ from typing import Any
 
 from msgspec import UNSET, UnsetType
 
-from nova0.controller import errors
+from nova0.controller import errors, ownership
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.identity_tables import DomainRow, GroupRow, ProjectRow, RoleRow, UserRow
 from nova0.controller.identity import access, attributes, removal
 from nova0.controller.identity.attributes import AttributesWithOptions
 from nova0.controller.identity.rows import commit, get_row, save_unique
-from nova0.controller.network.resources import tables as network_tables
 
 
 class DomainAttributes(AttributesWithOptions, kw_only=True):
@@ -50,6 +49,7 @@ def update(caller: Caller, domain_id: str, wanted: DomainAttributes) -> DomainRo
 @service_call("identity DELETE /domains/{id}", needs="admin", resource="domain")
 def delete(caller: Caller, domain_id: str) -> None:
     """Delete a disabled domain with its users, groups, roles and projects."""
+    require_empty_in_cells(caller, domain_id)
     commit(caller, lambda: remove(find(domain_id)))
 
 
@@ -83,10 +83,23 @@ def remove(row: DomainRow) -> None:
     row.delete_instance()
 
 
+def require_empty_in_cells(caller: Caller, id: str) -> None:
+    """Raise Conflict if a cell may have resources of a project, or of the projects of a domain."""
+    rows = caller.store.read(lambda: ProjectRow.where("id = ? OR domain_id = ?", id, id, names=("id",)))
+    for cell, found in ownership.IN_CELLS.one(caller.services, [row.id for row in rows]).items():
+        if left := ownership.describe(found.blocking):
+            message = f"Project {id} still has {left} in cell {cell}: delete them first."
+        elif found.obstacles:
+            message = f"Project {id} may still have resources: {found.obstacles[0]}."
+        else:
+            continue
+        raise errors.Conflict(message, "ProjectInUse", resource="project")
+
+
 def remove_project(row: ProjectRow) -> None:
     attributes.check_deletable(row, "project")
     try:
-        removal.project(row.id, network_tables())
+        removal.project(row.id)
     except removal.StillUsed as left:
         raise errors.Conflict(str(left), "ProjectInUse", resource="project") from None
 

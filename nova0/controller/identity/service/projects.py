@@ -11,10 +11,9 @@ import gevent
 from msgspec import UNSET, Struct, UnsetType
 from msgspec.structs import replace
 
-from nova0.controller import errors
+from nova0.controller import errors, ownership
 from nova0.controller.auth import assignments
 from nova0.controller.caller import Caller, service_call
-from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.identity_tables import DomainRow, ProjectRow
 from nova0.controller.formats import validation as v
 from nova0.controller.hooks import Hook
@@ -22,8 +21,6 @@ from nova0.controller.identity import access, attributes
 from nova0.controller.identity.attributes import or_default
 from nova0.controller.identity.rows import commit, get_row, not_found, save_unique
 from nova0.controller.identity.service import domains
-from nova0.controller.volume.tables import VolumeRow
-from nova0.objects.states import TaskState
 
 RENAMED: Hook[[str], list[str]] = Hook("project_renamed")  # It returns the IDs of the networks that have changed.
 
@@ -158,14 +155,11 @@ def delete(caller: Caller, project_id: str, *, sleep: Callable[[float], bool] = 
 
     caller.store.read(authorized)
     # Clients delete a project right after its servers and volumes.
-    servers = InstanceRow.select().where(
-        InstanceRow.project_id == project_id, InstanceRow.task_state == TaskState.DELETING
-    )
-    volumes = VolumeRow.select().where(VolumeRow.project_id == project_id, VolumeRow.status == "deleting")
     until = time.monotonic() + DELETION_WAIT_S
-    while caller.store.read(lambda: servers.exists() or volumes.exists()) and time.monotonic() < until:
+    while caller.store.read(lambda: ownership.is_deleting(project_id)) and time.monotonic() < until:
         if not sleep(0.2):
             break
+    domains.require_empty_in_cells(caller, project_id)
     commit(caller, closure)
 
 

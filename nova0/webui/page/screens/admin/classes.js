@@ -8,7 +8,7 @@ import { buttonsColumn, Table } from "../../table.js";
 import { html } from "../../view.js";
 import { Card, download, Empty, loaded, Menu, Screen } from "../../widgets.js";
 import { endOf, newPassword, readAccounts, resetPassword, Standing, update } from "./accounts.js";
-import { Operations, startOperation, useOperations } from "../../workflows.js";
+import { askToDelete, Operations, startOperation, useOperations } from "../../workflows.js";
 
 const CLASS = "nova0:class";
 const NAME = /^[\p{L}\p{N}][\p{L}\p{M}\p{N}._+@-]{0,63}$/u;
@@ -118,9 +118,9 @@ function expireNow(members) {
 }
 
 function reset(name, projects, target) {
-  ask({
+  askToDelete(target, {
     title: t("Reset {name}", { name }),
-    text: t("All servers, volumes, images and networks are deleted in these projects: {names}. Each project gets a new network. Users, passwords and quotas are kept.", { names: projects.map((one) => one.name).join(", ") }),
+    text: t("All resources are deleted in these projects: {names}. Each project gets a new network. Users, passwords and quotas are kept.", { names: projects.map((one) => one.name).join(", ") }),
     confirm: t("Reset"),
     danger: true,
     run: () => startOperation("reset", target),
@@ -128,9 +128,9 @@ function reset(name, projects, target) {
 }
 
 function remove(members) {
-  ask({
+  askToDelete({ class: members.name }, {
     title: t("Delete this class?"),
-    text: t("The users and projects of {name} are deleted, with all their servers, volumes, images and networks.", members),
+    text: t("The users and projects of {name} are deleted, with all their resources.", members),
     fields: [{ name: "name", label: t("Type the name to confirm") }],
     confirm: t("Delete"),
     danger: true,

@@ -7,7 +7,7 @@ import { html } from "../../view.js";
 import { loaded, Screen } from "../../widgets.js";
 import { editQuotas } from "../quotas.js";
 import { Standing, toggle } from "./accounts.js";
-import { Operations, startOperation, useOperations } from "../../workflows.js";
+import { askToDelete, Operations, startOperation, useOperations } from "../../workflows.js";
 
 const SAME = {
   openstack: ["openstack project list", "# openstack project create NAME", "# openstack quota set --instances 4 NAME"],
@@ -28,9 +28,9 @@ function add() {
 }
 
 function remove(project) {
-  ask({
+  askToDelete({ project_id: project.id }, {
     title: t("Delete this project?"),
-    text: t("All servers, volumes, images and networks of {name} are deleted with it.", project),
+    text: t("All resources of {name} are deleted with it.", project),
     fields: [{ name: "name", label: t("Type the name to confirm") }],
     confirm: t("Delete"),
     danger: true,
