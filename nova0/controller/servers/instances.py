@@ -75,9 +75,7 @@ def get(uuid: str, context: RequestContext, *, deleted: bool = False, in_cell: b
         raise UnknownServer(uuid)
     if (row.deleted_at is not None and not deleted) or not context.can_see(row.project_id):
         raise NotFound(f"Instance {uuid} could not be found.", resource="server")
-    if row.cell and row.deleted_at is None and not in_cell:
-        raise ServerInCell(row)
-    return row
+    return row if in_cell else require_local(row)
 
 
 def count_in_cells_with(group_id: str, project_id: str) -> int:
@@ -151,3 +149,10 @@ def is_spare(row: InstanceRow) -> bool:
 def unconfirmed_migration(uuid: str) -> MigrationRow | None:
     """Return the migration that the server can still revert, if there is one."""
     return next(iter(MigrationRow.where(f"instance_uuid = ? AND status IN {UNCONFIRMED}", uuid)), None)
+
+
+def require_local(row: InstanceRow) -> InstanceRow:
+    """Return a server whose host, ports and volumes this cloud knows. Raise ServerInCell for any other."""
+    if row.cell and row.deleted_at is None:
+        raise ServerInCell(row)
+    return row

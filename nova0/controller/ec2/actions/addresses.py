@@ -18,6 +18,7 @@ from nova0.controller.network import server_ports
 from nova0.controller.network.routing import floating
 from nova0.controller.network.routing.tables import FloatingIpRow
 from nova0.controller.network.service import floating_ips
+from nova0.controller.servers.instances import require_local
 
 _UPDATE = "network PUT /floatingips/{id}"
 _FILTERS = (
@@ -121,7 +122,7 @@ def _port(account: Account, instance_id: str, interface_id: str) -> PortRow:
         return account.get(kinds.INTERFACE, interface_id)
     if not instance_id:
         raise missing("InstanceId")
-    if len(ports := server_ports.rows_of(account.get(kinds.INSTANCE, instance_id).uuid)) != 1:
+    if len(ports := server_ports.rows_of(require_local(account.get(kinds.INSTANCE, instance_id)).uuid)) != 1:
         raise AwsError("InvalidInstanceID", f"{instance_id} has {len(ports)} interfaces. Specify an interface ID.")
     return ports[0]
 

@@ -27,6 +27,7 @@ from nova0.controller.image.service import image_data
 from nova0.controller.image.service import images as service
 from nova0.controller.s3 import objects
 from nova0.controller.servers import block_devices
+from nova0.controller.servers.instances import require_local
 from nova0.controller.volume import attachments
 from nova0.controller.volume.servers import mappings as server_mappings
 from nova0.controller.volume.tables import VolumeRow
@@ -55,7 +56,7 @@ def create_image(
     tag_specifications: Sequence[Item] = (),
 ) -> Item:
     """Save the root disk, and take a snapshot of each volume that `block_device_mappings` does not leave out."""
-    server = account.get(kinds.INSTANCE, instance_id)
+    server = require_local(account.get(kinds.INSTANCE, instance_id))
     _check_name(account, name)
     mappings = _of_instance(account, server, block_device_mappings)
     operation = server_actions.snapshot(

@@ -18,6 +18,7 @@ from nova0.controller.ec2.registry import action
 from nova0.controller.errors import AwsError
 from nova0.controller.network import server_ports
 from nova0.controller.servers import preconditions
+from nova0.controller.servers.instances import require_local
 from nova0.controller.volume import attachments
 
 MAX_USER_DATA_BYTES = 16 << 10
@@ -31,6 +32,8 @@ def describe_instance_attribute(account: Account, instance_id: str, attribute: s
     item, spec = instances.describe(account, {instance_id: row})[instance_id], row.shown_spec
     if attribute in ("groupSet", "sourceDestCheck") and len(item["NetworkInterfaces"]) > 1:
         _only_port(row)
+    if attribute in ("blockDeviceMapping", "sourceDestCheck"):
+        require_local(row)
     values: dict[str, tuple[str, Any]] = {
         "blockDeviceMapping": ("BlockDeviceMappings", item["BlockDeviceMappings"]),
         "groupSet": ("Groups", item["SecurityGroups"]),
@@ -158,7 +161,7 @@ def _resize(account: Account, row: InstanceRow, name: str) -> None:
 
 
 def _update_mappings(account: Account, row: InstanceRow, mappings: Sequence[Item]) -> None:
-    attached = {volumes.device_name(account, row, one): one for one in attachments.of_server(row.uuid)}
+    attached = {volumes.device_name(account, row, one): one for one in attachments.of_server(require_local(row).uuid)}
     for name, mapping in image_mappings.by_device(mappings, list(attached)).items():
         if "NoDevice" in mapping:
             raise unsupported("NoDevice for an existing instance: use DetachVolume")
@@ -173,7 +176,7 @@ def _update_mappings(account: Account, row: InstanceRow, mappings: Sequence[Item
 
 
 def _only_port(row: InstanceRow) -> PortRow:
-    if len(ports := server_ports.rows_of(row.uuid)) != 1:
+    if len(ports := server_ports.rows_of(require_local(row).uuid)) != 1:
         message = f"The instance has {len(ports)} interfaces. Use the attribute of a network interface instead."
         raise AwsError("InvalidInstanceID", message)
     return ports[0]

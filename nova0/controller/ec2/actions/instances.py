@@ -73,7 +73,7 @@ def describe_instances(account: Account, query: Query, instance_ids: Sequence[st
 def describe_instance_status(
     account: Account, query: Query, instance_ids: Sequence[str] = (), include_all_instances: bool = False
 ) -> Item:
-    """The system check passes if the host is alive, and the instance check if the guest runs there."""
+    """The system check passes if the host or the cell is reachable, and the instance check if the guest runs."""
     rows, result = account.select(INSTANCE, instance_ids), dict[str, Any]()
     placed = {id: zones.shown(account, id, row.availability_zone) for id, row in rows.items()}
     names = "availability-zone instance-state-name=InstanceState.Name instance-state-code=InstanceState.Code "
@@ -82,6 +82,8 @@ def describe_instance_status(
     def check(row: InstanceRow, is_ok: bool) -> Item:
         if state_of(row) != "running":
             return {"Status": "not-applicable"}
+        if row.unreachable_cell:
+            return {"Status": "insufficient-data", "Details": [{"Name": "reachability", "Status": "insufficient-data"}]}
         return {
             "Status": "ok" if is_ok else "impaired",
             "Details": [{"Name": "reachability", "Status": "passed" if is_ok else "failed"}],
@@ -89,10 +91,11 @@ def describe_instance_status(
 
     def finish(caller: Caller) -> None:
         alive = {one.host for one in caller.services.hosts.all() if one.alive}
+        reachable = {id for id, row in rows.items() if row.cell or row.host in alive}
         items = {
             id: {"InstanceId": id, "AvailabilityZone": placed[id], "InstanceState": _state(row)}
-            | {"SystemStatus": check(row, row.host in alive)}
-            | {"InstanceStatus": check(row, row.host in alive and row.power_state == PowerState.RUNNING)}
+            | {"SystemStatus": check(row, id in reachable)}
+            | {"InstanceStatus": check(row, id in reachable and row.power_state == PowerState.RUNNING)}
             for id, row in rows.items()
             if include_all_instances or state_of(row) == "running"
         }
@@ -144,7 +147,10 @@ def terminate_instances(account: Account, instance_ids: list[str]) -> Item:
 
 @action(f"{ACTION} os-getConsoleOutput", fixed={"Latest": (True,)})
 def get_console_output(account: Account, instance_id: str) -> Item:
-    row, result = account.get(INSTANCE, instance_id), {"InstanceId": instance_id, "Timestamp": timestamp(now())}
+    row, result = (
+        instances.require_local(account.get(INSTANCE, instance_id)),
+        {"InstanceId": instance_id, "Timestamp": timestamp(now())},
+    )
 
     def read(caller: Caller) -> None:
         text = server_actions.console_output(caller, row.uuid).encode()[-CONSOLE_BYTES:]
@@ -157,7 +163,7 @@ def get_console_output(account: Account, instance_id: str) -> Item:
 
 @action()
 def get_password_data(account: Account, instance_id: str) -> Item:
-    password = account.get(INSTANCE, instance_id).encrypted_password or ""
+    password = instances.require_local(account.get(INSTANCE, instance_id)).encrypted_password or ""
     return {"InstanceId": instance_id, "Timestamp": timestamp(now()), "PasswordData": password}
 
 
@@ -200,7 +206,7 @@ def describe(account: Account, rows: dict[str, InstanceRow], ports: list[PortRow
 
 
 def _describe(account: Account, id: str, row: InstanceRow, nics: list[Item], disks: list[VolumeAttachmentRow]) -> Item:
-    spec, first = row.shown_spec, nics[0] if nics else {}
+    spec, first = row.shown_spec, nics[0] if nics else _reported_interface(row)
     public, data = first.get("Association") or {}, account.record(id).data
     image = row.image_id or data.get("image") or spec.image_properties.get("image_id")
     return {
@@ -250,6 +256,21 @@ def _describe(account: Account, id: str, row: InstanceRow, nics: list[Item], dis
         "SecurityGroups": first.get("Groups", []),
         "NetworkInterfaces": nics,
         "Tags": tags.shown(account, id, row.name),
+    }
+
+
+def _reported_interface(row: InstanceRow) -> Item:
+    """Return the addresses and groups that a cell has reported. Its networks are not VPCs of this cloud."""
+    report = row.cell_report
+    if report is None or not report.addresses:
+        return {}
+    address = next((one for one in report.addresses if ":" not in one.ip), None)
+    return {
+        "PrivateIpAddress": address and address.ip,
+        "Association": {"PublicIp": address.floating[0]} if address and address.floating else None,
+        "Groups": [
+            {"GroupId": kinds.GROUP.id_of(id), "GroupName": name} for id, name in report.security_groups.items()
+        ],
     }
 
 

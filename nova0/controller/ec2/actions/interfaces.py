@@ -20,6 +20,7 @@ from nova0.controller.network.routing import floating, router_ports
 from nova0.controller.network.routing.tables import FloatingIpRow
 from nova0.controller.network.service import port_removal, ports, server_interfaces
 from nova0.controller.network.service.port_specs import PortChanges, PortSpec
+from nova0.controller.servers.instances import require_local
 
 ANY_SOURCE = "0.0.0.0/0"  # This allowed address pair disables the source and destination check.
 UPDATE = "network PUT /ports/{id}"
@@ -76,7 +77,7 @@ def describe_network_interfaces(account: Account, query: Query, network_interfac
 
 @action("compute POST /servers/{id}/os-interface")
 def attach_network_interface(account: Account, network_interface_id: str, instance_id: str, device_index: int) -> Item:
-    port, server = account.get(INTERFACE, network_interface_id), account.get(kinds.INSTANCE, instance_id)
+    port, server = account.get(INTERFACE, network_interface_id), require_local(account.get(kinds.INSTANCE, instance_id))
     if port.device_id:
         raise AwsError("InvalidNetworkInterface.InUse", f"Interface: [{network_interface_id}] in use.")
     if device_index < 0 or device_index in [_index(account, one) for one in server_ports.rows_of(server.uuid)]:

@@ -17,6 +17,7 @@ from nova0.controller.errors import AwsError
 from nova0.controller.network import server_ports
 from nova0.controller.network.routing import router_ports
 from nova0.controller.network.service import routers
+from nova0.controller.servers.instances import require_local
 
 MAX_TABLES = 200
 MAX_ROUTES = 50
@@ -166,7 +167,7 @@ def _target(account: Account, vpc: RecordRow, gateway_id: str, instance_id: str,
     if "router" not in vpc.data:
         raise unsupported("routes to instances in the default VPC")
     if instance_id:
-        if len(ports := server_ports.rows_of(account.get(kinds.INSTANCE, instance_id).uuid)) != 1:
+        if len(ports := server_ports.rows_of(require_local(account.get(kinds.INSTANCE, instance_id)).uuid)) != 1:
             raise AwsError("InvalidInstanceID", f"{instance_id} must have exactly one network interface.")
         interface_id = kinds.INTERFACE.id_of(ports[0].id)
     account.get(kinds.INTERFACE, interface_id)

@@ -16,6 +16,7 @@ from nova0.controller.ec2.kinds import SNAPSHOT, VOLUME
 from nova0.controller.ec2.registry import action
 from nova0.controller.errors import AwsError
 from nova0.controller.formats.times import timestamp
+from nova0.controller.servers.instances import require_local
 from nova0.controller.volume import attachments, types
 from nova0.controller.volume.service import snapshots as snapshot_service
 from nova0.controller.volume.service import volume_actions
@@ -103,7 +104,7 @@ def modify_volume(account: Account, volume_id: str, size: int | None = None, vol
 
 @action("compute POST /servers/{id}/os-volume_attachments")
 def attach_volume(account: Account, volume_id: str, instance_id: str, device: str) -> Item:
-    row, server = account.get(VOLUME, volume_id), account.get(kinds.INSTANCE, instance_id)
+    row, server = account.get(VOLUME, volume_id), require_local(account.get(kinds.INSTANCE, instance_id))
     if attachments.of_volume(row.id) and not row.multiattach:
         raise AwsError("VolumeInUse", f"{volume_id} is already attached to an instance")
     _require(row, "available", "in-use")
