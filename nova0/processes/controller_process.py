@@ -12,6 +12,7 @@ from typing import Any
 
 from nova0.agents.capture import CaptureAgent
 from nova0.agents.conductor import ConductorAgent
+from nova0.agents.health import HealthAgent
 from nova0.agents.images import ImagesAgent
 from nova0.agents.recovery import RecoveryAgent
 from nova0.agents.redundancy import RedundancyAgent
@@ -27,6 +28,7 @@ from nova0.controller.db import facts, witness
 from nova0.controller.db.backends import factory
 from nova0.controller.db.witness import Witness
 from nova0.controller.failover import options as _failover_options  # noqa: F401 - It declares the options.
+from nova0.controller.health import issues
 from nova0.controller.identity.bootstrap import bootstrap
 from nova0.controller.mesh_proxy import MeshProxy
 from nova0.controller.recovery.catalog import StoreCatalog
@@ -82,6 +84,8 @@ class ControllerProcess:
         self.node.serve(ConductorAgent(self.controller))
         self.node.serve(ImagesAgent(self.controller))
         self.node.serve_locally(RecoveryAgent(self.controller.context))
+        self.node.serve_locally(HealthAgent(self.controller.services))
+        self.node.this.counts.more_families = partial(issues.families, self.controller.services)
         stubs = partial(self.node.stub, ComputeAPI), partial(self.node.stub, VolumeAPI)
         self.node.serve_locally(CaptureAgent(StoreCatalog(self.controller.context), *stubs))
         self.node.lead(store_facts.store_id, self.store.commit_mark, self._epoch)

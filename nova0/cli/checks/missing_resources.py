@@ -8,7 +8,6 @@ from nova0.drivers.findings import WARNING, Finding, Look
 from nova0.objects.fields import one_line
 
 MAX_NAMED = 5
-REMEDY = "delete them, or restore them with `nova0 restore DIR --disks`; `nova0 store accept` compares them again"
 
 
 def check(look: Look) -> list[Finding]:
@@ -24,4 +23,4 @@ def check(look: Look) -> list[Finding]:
         return []
     more = f" and {len(titles) - MAX_NAMED} more" if len(titles) > MAX_NAMED else ""
     what = one_line(f"no host has the data of {', '.join(titles[:MAX_NAMED])}{more}")
-    return [Finding("missing data", WARNING, what, REMEDY)] if titles else []
+    return [Finding("missing data", WARNING, what, missing.REMEDY)] if titles else []

@@ -2,7 +2,7 @@
 
 The checks cover KVM, libvirt permissions, bridges, the firewall, multicast, free ports, disk, memory, the clock,
 packages, keys, local server records, volume pools and orphaned guests. On a controller, they also cover the database
-and the health reports of hosts. The exit code is 1 if a problem prevents servers from running on this machine.
+and all health issues of the cloud. The exit code is 1 if a problem prevents servers from running on this machine.
 
 The firewall is tested with packets on temporary devices. Nothing else is changed without --fix, which shows persistent
 rules for ufw, firewalld, Docker, iptables or nftables and applies them after confirmation
@@ -130,6 +130,7 @@ def _of_this_machine(args: argparse.Namespace) -> list[Any]:
         redundancy,
         reports,
         room,
+        services,
         store,
         tunnels,
     )
@@ -181,5 +182,6 @@ def _of_this_machine(args: argparse.Namespace) -> list[Any]:
         images,
         records,
         reports,
+        services,
     )
     return findings + [finding for subject in subjects for finding in subject.check(look)]

@@ -1,6 +1,6 @@
 """Declares the links to a parent and to cells."""
 
-from nova0.controller.specs.model import ServiceSpec
+from nova0.controller.specs.model import Check, ServiceSpec
 
 SPEC = ServiceSpec(
     name="cells",
@@ -19,4 +19,5 @@ SPEC = ServiceSpec(
         "open_remote_tunnel": "cells.parent.streams:open_tunnel",
     },
     parts=("cell_copy",),
+    checks=(Check("cells", "cells.status:unreachable"),),
 )

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+from nova0.controller.cells import topology
+from nova0.controller.cells.tables import CellRow
 from nova0.controller.db.sql.connection import Connection
+from nova0.controller.health.issues import Issue
+from nova0.controller.services import Services
 
 _SERVERS_BY_CELL = """
     SELECT name, (SELECT count(*) FROM instance WHERE instance.cell = cell.name AND deleted_at IS NULL)
@@ -17,3 +21,15 @@ def backup_notes(store: Connection) -> list[str]:
         "run `nova0 backup --all` at that site"
         for name, count in (store.rows(_SERVERS_BY_CELL) if "cell" in store.table_names() else ())
     ]
+
+
+def unreachable(services: Services) -> list[Issue]:
+    """Return one health issue for each cell, or site below a cell, whose link is down."""
+    found, remedy = [], "check the link and the site's controller; see `nova0 cell list`"
+    for cell in services.store.read(CellRow.all):
+        if cell.is_up:
+            down = [site.path for site in topology.sites_in(cell) if not site.is_up]
+            found += [Issue(f"cell {path}", "the cell is unreachable", remedy) for path in down]
+        else:
+            found.append(Issue(f"cell {cell.name}", f"the cell is unreachable ({cell.error})", remedy))
+    return found

@@ -8,10 +8,13 @@ from collections.abc import Iterable, Sequence
 
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import FactRow
+from nova0.controller.health.issues import Issue
+from nova0.controller.services import Services
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 from nova0.objects.recovery import Difference
 
 FACT = "missing_resources"
+REMEDY = "delete them, or restore them with `nova0 restore DIR --disks`; `nova0 store accept` compares them again"
 
 
 def record(found: Iterable[Difference], *, is_complete: bool) -> None:
@@ -36,6 +39,11 @@ def titles() -> list[str]:
             rows = (VolumeRow if kind == "volume" else VolumeSnapshotRow).where("id = ?", id, names=("name",))
         found += [f"{kind} {row.name or id}" for row in rows]
     return found
+
+
+def issues(services: Services) -> list[Issue]:
+    """Return one health issue for each missing resource. This function opens its own transaction."""
+    return [Issue("controller", f"no host has the data of {one}", REMEDY) for one in services.store.read(titles)]
 
 
 def _load() -> dict[str, str]:

@@ -1,6 +1,6 @@
 """Declares the parts of the shared core that are listed together with those of the services."""
 
-from nova0.controller.specs.model import Api, Events, Mount, ServiceSpec
+from nova0.controller.specs.model import Api, Check, Events, Every, Mount, ServiceSpec
 
 SPEC = ServiceSpec(
     name="core",
@@ -10,4 +10,12 @@ SPEC = ServiceSpec(
     operations=("workflows",),
     events=(Events("quotas"), Events("hosts", is_for_admins=True), Events("operations")),
     history=("operation", "outbox"),
+    periodic=(Every(3600, "health.data_files:scan"),),
+    checks=(
+        Check("versions", "health.machines:incompatible"),
+        Check("redundancy", "health.machines:redundancy", has_offline_form=True),
+        Check("hosts", "health.machines:reported", concerns_servers=True, has_offline_form=True),
+        Check("data_files", "health.data_files:missing", has_offline_form=True),
+        Check("missing_data", "recovery.missing:issues", has_offline_form=True),
+    ),
 )

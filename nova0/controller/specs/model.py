@@ -126,6 +126,15 @@ class Every(NamedTuple):
     function: Reference
 
 
+class Check(NamedTuple):
+    """A source of health issues. Its function receives Services outside a transaction, and returns the issues."""
+
+    name: str  # This is the label of the metric and the subject in `nova0 doctor`.
+    function: Reference
+    concerns_servers: bool = False  # A member sees the issues of the project's servers.
+    has_offline_form: bool = False  # `nova0 doctor` finds the same issues by itself, even if the controller is down.
+
+
 class Events(NamedTuple):
     """A kind of change on the event stream."""
 
@@ -156,6 +165,7 @@ class ServiceSpec:
     keys: tuple[str, ...] = ()  # Each of these files must match state_files.KEY_PATTERN.
     omitted: tuple[Omitted, ...] = ()
     periodic: tuple[Every, ...] = ()
+    checks: tuple[Check, ...] = ()
     events: tuple[Events, ...] = ()
     hooks: Mapping[str, Reference] = field(default_factory=dict)  # These implement the hooks of lower layers.
     cells: Cells = Cells.PARENT_ONLY

@@ -4,6 +4,7 @@ from nova0.controller.specs.model import (
     Api,
     Catalog,
     Cells,
+    Check,
     Data,
     Dependent,
     Events,
@@ -93,4 +94,5 @@ SPEC = ServiceSpec(
         Dependent("volume_transfer", on_reset=True),
     ),
     history=("volume_usage",),
+    checks=(Check("volumes", "volume.health:failed_pools", has_offline_form=True),),
 )

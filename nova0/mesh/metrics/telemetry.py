@@ -121,6 +121,7 @@ class Telemetry:
             counter(PRE + "loop_stalls_total", "Times that something blocked the event loop.", value=counts.stalls),
             counter(PRE + "loop_stalled_seconds_total", "Time the event loop was blocked.", value=counts.stalled_s),
             *process_families(),
+*counts.more_families(),
         ]  # fmt: skip
 
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from nova0.mesh.errors import kind_of
-from nova0.metrics import Tally, Traffic
+from nova0.metrics import Family, Tally, Traffic
 
 MOST_ASKED = 1000  # methods of other nodes counted apart; the names may come from a person's command line
 OTHER = ("other", "other")
@@ -29,6 +30,7 @@ class Counts:
     stalls: int = 0
     stalled_s: float = 0.0
     started_at: float = field(default_factory=time.monotonic)
+    more_families: Callable[[], list[Family]] = list  # The process can add metrics of its own.
 
     def calls_to(self, topic: str, method: str) -> Tally:
         tally = self.asked.get((topic, method))

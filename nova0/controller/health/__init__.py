@@ -1,0 +1,1 @@
+"""The health issues that the API, the metrics and `nova0 doctor` report alike."""
