@@ -1,7 +1,7 @@
 """Classifies the files of a state directory as data, keys or local state. All names are relative to that directory.
 
 The declarations of the services refer to this module, because a standby must validate names without the controller's
-code. A new service needs no entry here: it uses `service_directory` and `service_key`.
+code. A new service needs no entry here: it uses `service_directory`, and encrypts with an existing key.
 """
 
 from __future__ import annotations
@@ -32,11 +32,6 @@ def service_directory(service: str) -> DataDirectory:
     return DataDirectory(path, path + "/[0-9a-f]{32}", {path: f"{path}/*"})
 
 
-def service_key(service: str) -> str:
-    """Return the name of a service's key file, which backups, standbys and other controllers receive."""
-    return f"secrets/service-{service}.key"
-
-
 _SERVICES, _SERVICE_NAME = "data", "[a-z][a-z0-9_]{0,31}"
 IMAGES = DataDirectory(
     "images", r"images/[A-Za-z0-9-]{1,80}(?:\.staged)?", {"images": "images/*"}, mode=0o711, reuses_names=True
@@ -52,9 +47,9 @@ _ANY = (*_FIXED, service_directory(_SERVICE_NAME))
 DATA_PATTERN = "|".join(one.pattern for one in _ANY)
 SHARD_PATTERN = "|".join(shard for one in _ANY for shard in one.shards)
 
-# All controllers of a cloud have these keys in common.
+# All controllers of a cloud have these keys in common. A controller receives most of them only when it joins.
 KEY_PATTERN = (
-    rf"token\.key|volume\.kek|secrets/(?:admin\.password|demo\.password|credential\.key|service-{_SERVICE_NAME}\.key)"
+    r"token\.key|volume\.kek|secrets/(?:admin\.password|demo\.password|credential\.key)"
     r"|tls/ca\.(?:pem|key)|mesh/(?:signer\.key|adoption|operators/[A-Za-z0-9_@-][A-Za-z0-9._@-]{0,63})"
 )
 # These contain the keys and make a machine the controller, so each backup has them.
