@@ -38,7 +38,7 @@ def run(args: argparse.Namespace) -> int:
     confirm(f"Permanently delete class {args.name}: {listed}?", args.yes)
     workflows.wait(admin, workflows.start(admin, "purge", {"class": args.name}), quiet=args.json)
     if args.json:
-        show_json({"removed": counts})
+        show_json({"removed": {kind.lower().replace(" ", "_"): number for kind, number in counts.items()}})
     else:
         say(f"class {args.name} is deleted")
     return 0
