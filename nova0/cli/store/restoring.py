@@ -30,6 +30,7 @@ from nova0.controller.db.transfer import copying
 from nova0.controller.image import storage
 from nova0.controller.image.file_index import ImageIndex
 from nova0.controller.recovery import archive
+from nova0.controller.replication import standby
 from nova0.objects import state_files
 from nova0.replica import directory
 from nova0.system import atomic_file
@@ -106,6 +107,8 @@ def restore(
     steps = ["nova0 node rekey"] * is_new + ["nova0 up --daemon"] * (not was_up) + ["nova0 store accept"]
     if file.is_dir():
         steps.append(shlex.join(["nova0", "restore", str(file), "--disks", *(["--backup", backup] if backup else [])]))
+    if not keep_store and (target := standby.target_of(state_path)):  # It refuses a database older than its copy.
+        steps.append(f"nova0 standby add {target.host}")
     return {
         "made": made,
         "rows": 0 if keep_store else manifest.rows,
