@@ -78,6 +78,9 @@ def test_a_host_of_1954956_is_incompatible_until_it_is_upgraded(tmp_path: Path) 
         assert (rows["on-lab2"]["status"], rows["on-lab2"]["host_state"]) == ("ACTIVE", "incompatible")
         assert remedy in rows["on-lab2"]["host_troubles"][0] and rows["on-lab1"]["host_state"] == "up"
         wait_until(lambda: remedy in cloud.agents("lab2")["lab1/controller"]["detail"], "the old host names the remedy")
+        assert remedy in str(admin("GET", "/nova0/v1/health-issues"))
+        assert remedy in cloud.run("lab1", "doctor", "--fake", "--json").stdout
+        assert 'nova0_health_issues{check="versions"} 1' in cloud.nova0("lab1", "metrics", "lab1/controller")
 
         # The incompatible host gets no work: a new server avoids it although it is told to avoid the other host.
         admin("DELETE", f"/v2.1/servers/{doomed}")

@@ -1,0 +1,27 @@
+"""The declarations and the examples of the built-in services and of those in tests/additions."""
+
+import runpy
+from functools import cache
+from pathlib import Path
+
+from nova0.controller.specs import registry
+
+ADDITIONS = Path(__file__).parents[1] / "additions/service"
+# Only the processes of the clouds install the additions, so that no other test of this process sees them.
+SPECS = sorted(
+    [*registry.specs(), *(runpy.run_path(str(one))["SPEC"] for one in ADDITIONS.glob("controller/*/spec.py"))],
+    key=lambda spec: spec.layer,
+)
+OWNED = {kind.name: (spec, kind) for spec in SPECS for kind in spec.owned}
+CHECKS = [check.name for spec in SPECS for check in spec.checks]
+
+
+@cache
+def collected(name):
+    """Merge the dictionaries EXAMPLES, SETTINGS or FAULTS of all example files."""
+    files = [*Path(__file__).parent.glob("examples/*.py"), *ADDITIONS.glob("examples/*.py")]
+    return {key: value for file in sorted(files) for key, value in runpy.run_path(str(file)).get(name, {}).items()}
+
+
+def example(kind):
+    return collected("EXAMPLES")[kind]

@@ -1,0 +1,61 @@
+import json
+import signal
+from contextlib import contextmanager
+
+from tests.contract.lab import moved_away
+from tests.waiting import wait_until
+
+
+@contextmanager
+def frozen_host(lab):
+    lab.host.send(signal.SIGSTOP, "up", "host")
+    try:
+        yield
+    finally:
+        lab.host.send(signal.SIGCONT, "host", "up")
+        lab.wait_for_host()
+
+
+@contextmanager
+def reporting(lab, change):
+    """Change the stored report of the host, which is frozen so that it sends no other."""
+    with frozen_host(lab):
+        wait_until(lambda: lab.admin.call("GET", "/v2.1/os-services?host=lab2")["services"][0]["state"] == "down")
+        [(before,)] = lab.sql("SELECT state FROM host")
+        change(state := json.loads(before))
+        lab.sql("UPDATE host SET state = ?", json.dumps(state))
+        yield
+        lab.sql("UPDATE host SET state = ?", before)
+
+
+@contextmanager
+def host_issue(lab):
+    with reporting(lab, lambda state: state.update(troubles=[{"what": "the disk is full", "remedy": "free space"}])):
+        yield "the disk is full"
+
+
+@contextmanager
+def stale_standby(lab):
+    lab.controller.run("standby", "add", "lab2")
+    with frozen_host(lab):
+        yield "the standby's copy"
+
+
+@contextmanager
+def lost_file(lab):
+    """Record the file as the hourly scan does, which tests/unit/controller/test_specs.py verifies."""
+    id = lab.tenant().need("images")
+    lab.sql("INSERT INTO fact (name, value) VALUES ('missing_files', ?)", json.dumps([f"images/{id}"]))
+    with moved_away(lab.controller.state / "images" / id):
+        yield f"image {id}"
+
+
+@contextmanager
+def lost_volume(lab):
+    id = (tenant := lab.tenant()).need("volumes")
+    lab.sql("INSERT INTO fact (name, value) VALUES ('missing_resources', ?)", json.dumps({id: "volume"}))
+    yield f"no host has the data of volume {id}"
+    tenant.call("DELETE", f"/volume/v3/volumes/{id}")
+
+
+FAULTS = {"hosts": host_issue, "redundancy": stale_standby, "data_files": lost_file, "missing_data": lost_volume}

@@ -1,0 +1,30 @@
+from contextlib import contextmanager
+
+from nova0.controller.ec2 import kinds
+from tests.contract.example import Rest
+from tests.contract.examples.core import reporting
+
+EXAMPLES = {
+    "volumes": Rest(
+        "/volume/v3/volumes",
+        "volume",
+        lambda tenant: {"size": 1},
+        ready="available",
+        dry_run=lambda ec2, id: ec2.create_snapshot(VolumeId=kinds.VOLUME.id_of(id), DryRun=True),
+    ),
+    "volume snapshots": Rest(
+        "/volume/v3/snapshots", "snapshot", lambda tenant: {"volume_id": tenant.create("volumes")}, ready="available"
+    ),
+    "backups": Rest(
+        "/volume/v3/backups", "backup", lambda tenant: {"volume_id": tenant.create("volumes")}, ready="available"
+    ),
+}
+
+
+@contextmanager
+def failed_pool(lab):
+    with reporting(lab, lambda state: state["pools"][0].update(trouble="the pool is read-only")):
+        yield "the pool is read-only"
+
+
+FAULTS = {"volumes": failed_pool}
