@@ -45,7 +45,7 @@ def changes(one):
 
 def test_the_catalog_has_every_declared_entry(lab, owner):
     urls = {one["type"]: one["endpoints"][0]["url"] for one in owner.call("GET", f"{IDENTITY}/auth/catalog")["catalog"]}
-    assert urls == {entry.type: lab.url + entry.path for spec in SPECS for entry in spec.catalog}
+    assert urls == {entry.type: lab.url + (entry.path or "/") for spec in SPECS for entry in spec.catalog}
 
 
 @pytest.mark.parametrize("kind", OWNED)

@@ -155,6 +155,7 @@ class World:
         wait_until(lambda: lost in [(one["node"], one["status"]) for one in self.standby.ask("members", "host")])
         moment = copied_until(self.standby)
         self.standby.run("standby", "promote", "--yes")
+        self.standby.run("evict", self.lab.controller.name, "--yes")  # Otherwise each comparison would wait for it.
         self.lab.controller = self.standby
         self.recover(moment)
         self.add_standby()

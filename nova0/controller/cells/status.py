@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from nova0.controller.cells import topology
 from nova0.controller.cells.tables import CellRow
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.health.issues import Issue
@@ -24,12 +23,7 @@ def backup_notes(store: Connection) -> list[str]:
 
 
 def unreachable(services: Services) -> list[Issue]:
-    """Return one health issue for each cell, or site below a cell, whose link is down."""
-    found, remedy = [], "check the link and the site's controller; see `nova0 cell list`"
-    for cell in services.store.read(CellRow.all):
-        if cell.is_up:
-            down = [site.path for site in topology.sites_in(cell) if not site.is_up]
-            found += [Issue(f"cell {path}", "the cell is unreachable", remedy) for path in down]
-        else:
-            found.append(Issue(f"cell {cell.name}", f"the cell is unreachable ({cell.error})", remedy))
-    return found
+    """Return one health issue for each cell whose link is down. A cell reports the cells below it."""
+    remedy = "check the link and the site's controller; see `nova0 cell list`"
+    down = [cell for cell in services.store.read(CellRow.all) if not cell.is_up]
+    return [Issue(f"cell {cell.name}", f"the cell is unreachable ({cell.error})", remedy) for cell in down]

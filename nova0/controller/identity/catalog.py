@@ -53,7 +53,7 @@ def endpoints(ours: Services) -> list[dict[str, Any]]:
             "service_id": id_of(one.type),
             "interface": interface,
             "region_id": ours.region,
-            "url": ours.url(one.path) if one.path else ours.own_urls.get(spec.name, ours.url("")),
+            "url": ours.url(one.path) if one.path else ours.own_urls.get(spec.name, ours.url("/")),
             "enabled": True,
         }
         for spec, one in built_in

@@ -122,10 +122,9 @@ def test_a_term(box, tmp_path):
     student("nova0 volume backup data full && nova0 volume backup data later --incremental")
     one.run("class", "expire", "os101", "now")
     assert "The user alice expired at" in student("nova0 ps")
-    assert (
-        "3 users, 2 projects, 1 servers, 1 volumes, 2 backups, 1 images, 2 networks"
-        in one.run("class", "rm", "os101", code=2).stderr
-    )
+    question = one.run("class", "rm", "os101", code=2).stderr
+    assert "3 users, 2 projects, 1 servers, 1 volumes, 2 backups, 1 VPNs, 2 floating IPs" in question
+    assert "2 networks" in question and "1 images" in question
     one.run("class", "rm", "os101", "--yes")
     assert sorted(row["name"] for row in one.json("manage", "project", "list")) == ["admin", "demo", "service"]
     assert one.json("class", "list") == [] and "is ready" in one.run("launch").stdout
