@@ -6,9 +6,11 @@ import pytest
 from cell_tree import ok, tree_of
 from test_cells import NOWHERE, make_network, make_volume
 
+from nova0.controller.cells.parent import projects as cell_projects
 from nova0.controller.cells.parent.client import UPLINK, CellRefusal, Link
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.identity.class_list import CLASS
+from nova0.controller.workflows import purge
 from tests.unit.host.lab import kill_host
 from tests.waiting import wait_until
 
@@ -221,6 +223,27 @@ def test_an_unreachable_cell_is_an_obstacle_only_for_its_projects(tree):
         assert "shop is unreachable" in str(ok(tree.top.admin.delete(f"/identity/v3/projects/{owner.project_id}"), 409))
         complete(tree, tenant(tree))
     complete(tree, owner)
+
+
+def test_a_purge_waits_for_a_cell_that_fails_after_the_check(tree, monkeypatch):
+    owner = tenant(tree)
+    make_volume(owner, "/cells/east")
+    monkeypatch.setattr(purge, "CELL_RETRY_INTERVAL_S", 0.1)
+    with tree.cut("east"), monkeypatch.context() as patch:
+        patch.setattr(cell_projects, "inventories", lambda *_: {})
+        started = start(tree, owner)
+        path = f"/nova0/v1/operations/{ok(started)['operation']['id']}"
+        wait_until(
+            lambda: ok(tree.top.admin.get(path))["operation"]["stage"] == "waiting for the unreachable cell east"
+        )
+    ended(tree, started)
+    assert count(tree.clouds["east"], "volume", owner) == 0
+
+
+def test_a_cell_without_the_inventory_route_is_named(tree, monkeypatch):
+    make_volume(owner := tenant(tree), "/cells/east")
+    monkeypatch.setattr(cell_projects, "UPLINK", f"{UPLINK}/absent")
+    assert "cell east must be upgraded" in str(ok(start(tree, owner), 409))
 
 
 def test_a_parent_cannot_count_or_delete_what_a_site_owns(tree):

@@ -39,7 +39,7 @@ def find(services: Services, wanted: Callable[[Check], bool] = lambda check: Tru
 
 
 def families(services: Services) -> list[Family]:
-    """Return the metric of the issues. It is absent while the database does not answer, and delays no other metric."""
+    """Return the metric of the issues. It has no samples if the database does not answer in time."""
     try:
         found = gevent.with_timeout(METRICS_TIMEOUT_S, find, services, timeout_value={})
     except (StoreUnavailable, StoreDamaged):

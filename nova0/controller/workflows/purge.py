@@ -16,14 +16,13 @@ from nova0.controller.conductor.base import Done, Failed, RetryAfter
 from nova0.controller.conductor.workflow import Progress, Workflow
 from nova0.controller.errors import NotFound
 from nova0.controller.identity.service import projects, users
-from nova0.controller.network.service import (
-    default_network,
-)
+from nova0.controller.network.service import default_network
 from nova0.controller.specs import registry
 from nova0.objects.fields import one_line
 
 DELETION_TIMEOUT_S = 120.0
 CELL_POLL_INTERVAL_S = 0.25
+CELL_RETRY_INTERVAL_S = 5.0
 
 
 class PurgeState(Progress, kw_only=True):
@@ -43,12 +42,13 @@ class Empty(Workflow[PurgeState]):
 
     def delete_in_cells(self) -> Done | RetryAfter:
         """Wait for each cell, also for one that has become unreachable. An administrator can cancel the wait."""
-        services, waiting = self.caller.services, []
+        services, waiting, pause_s = self.caller.services, [], CELL_POLL_INTERVAL_S
         for cell, projects_there in cell_projects.by_cell(services, self.state.project_ids).items():
             try:
                 progress = cell_projects.purge(services, cell, projects_there, self.row.uuid)
             except CellUnreachable:
                 waiting.append(f"the unreachable cell {cell}")
+                pause_s = CELL_RETRY_INTERVAL_S
                 continue
             if progress.error:
                 raise Failed(f"cell {cell}: {one_line(progress.error)}")
@@ -57,7 +57,7 @@ class Empty(Workflow[PurgeState]):
         if not waiting:
             return Done()
         self.state.stage = f"waiting for {waiting[0]}"
-        return RetryAfter(seconds=CELL_POLL_INTERVAL_S, at_work=True, commit=lambda: self.publish(self.row))
+        return RetryAfter(seconds=pause_s, at_work=True, commit=lambda: self.publish(self.row))
 
     def _delete_resources(self) -> Iterator[bool]:
         """Check every kind in each slice, because an upgrade or a user may have added to an earlier one."""

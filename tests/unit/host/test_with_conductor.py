@@ -18,13 +18,7 @@ from nova0.host.compute.compute_host import ComputeHost
 from nova0.host.operations import adopt
 from nova0.host.virt import fake
 from nova0.mesh.errors import NotAllowed, Unreachable
-from nova0.objects.errors import (
-    ControllerUnavailable,
-    DriverError,
-    ImageUnusable,
-    InstanceNotFound,
-    StartRefused,
-)
+from nova0.objects.errors import ControllerUnavailable, DriverError, ImageUnusable, InstanceNotFound, StartRefused
 from nova0.objects.states import PowerState, VmState
 from nova0.rpcapi.conductor import ConductorAPI
 from nova0.rpcapi.images import ImagesAPI

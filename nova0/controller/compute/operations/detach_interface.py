@@ -4,12 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.compute.operations.attach_interface import (
-    InterfaceState,
-    detach,
-    owe_attach,
-    release,
-)
+from nova0.controller.compute.operations.attach_interface import InterfaceState, detach, owe_attach, release
 from nova0.controller.compute.operations.staged import StagedOperation
 from nova0.controller.conductor.operation import Done
 from nova0.controller.context import RequestContext

@@ -13,12 +13,7 @@ from nova0.controller.db.identity_tables import DomainRow, ProjectRow
 from nova0.controller.identity import access
 from nova0.controller.identity import catalog as service_catalog
 from nova0.controller.identity.credentials import Vault
-from nova0.controller.identity.login import (
-    Judge,
-    Login,
-    LoginRefused,
-    PasswordExpired,
-)
+from nova0.controller.identity.login import Judge, Login, LoginRefused, PasswordExpired
 from nova0.controller.identity.service import domains, projects
 
 LOG = logging.getLogger(__name__)

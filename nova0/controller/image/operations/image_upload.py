@@ -8,11 +8,7 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from nova0.controller.conductor.base import (
-    Failed,
-    Operation,
-    StateT,
-)
+from nova0.controller.conductor.base import Failed, Operation, StateT
 from nova0.controller.conductor.state import State
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.operation_tables import OperationRow

@@ -13,15 +13,7 @@ import gevent
 import msgspec
 from msgspec import field
 
-from nova0.controller.conductor.base import (
-    PROGRESS_EVERY_S,
-    Commit,
-    Done,
-    Failed,
-    FenceLost,
-    HostSilent,
-    RetryAfter,
-)
+from nova0.controller.conductor.base import PROGRESS_EVERY_S, Commit, Done, Failed, FenceLost, HostSilent, RetryAfter
 from nova0.controller.db.base_table import new_id
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
