@@ -86,10 +86,7 @@ def _rank(named: tuple[str, Route]) -> int:
 def mounted_apis(services: Services) -> list[tuple[str, Service]]:
     """Return each API with its path prefix, in the order in which the prefixes are matched."""
     mounted = [
-        (
-            mount.path,
-            registry.resolve(mount.dispatcher)(api, mount, partial(routes_at, mount), services, services.tokens),
-        )
+        (mount.path, Service(api.name, mount.path, partial(routes_at, mount), services, services.tokens))
         for api in registry.apis().values()
         for mount in api.mounts
     ]

@@ -36,7 +36,7 @@ from nova0.controller.formats import validation
 from nova0.controller.servers.instances import ServerInCell, UnknownServer
 from nova0.controller.services import Services
 from nova0.controller.specs import registry
-from nova0.controller.specs.model import Api, Mount
+from nova0.controller.specs.model import Mount
 from nova0.system import atomic_file, cooperative
 from nova0.trace import propagation
 
@@ -51,14 +51,18 @@ DISK_FULL = (
 
 
 class Service:
-    """Dispatches the requests below one mount of an API."""
+    """Dispatches the requests for the API `name` below the path `mount`. An instance has the declared subclass."""
 
-    def __init__(self, api: Api, mount: Mount, routes: Routes, services: Services, tokens: Tokens) -> None:
-        self.api, self.name, self.mount, self.services, self.tokens = api, api.name, mount.path, services, tokens
-        self.microversions = registry.resolve(mount.microversions) if mount.microversions else None
+    def __new__(cls, name: str, mount: str, *others: Any) -> Service:
+        return super().__new__(registry.resolve(_declared(name, mount).dispatcher))
+
+    def __init__(self, name: str, mount: str, routes: Routes, services: Services, tokens: Tokens) -> None:
+        self.name, self.mount, self.services, self.tokens = name, mount, services, tokens
+        self.api, declared = registry.apis()[name], _declared(name, mount)
+        self.microversions = registry.resolve(declared.microversions) if declared.microversions else None
         self.versioned = self.microversions is microversion  # A subclass negotiates any other microversions.
-        self.legacy, self.project_in_path = mount.is_legacy, mount.project_in_path
-        self.shape, self.is_enabled = shape_of(api.name), True
+        self.legacy, self.project_in_path = declared.is_legacy, declared.project_in_path
+        self.shape, self.is_enabled = shape_of(name), True
         self._routes = routes
 
     @cached_property
@@ -349,6 +353,10 @@ class _Bottle(bottle.Bottle):
 
     def default_error_handler(self, res: bottle.HTTPError) -> bytes:
         return self._worded(res)
+
+
+def _declared(api: str, path: str) -> Mount:
+    return next((one for one in registry.apis()[api].mounts if one.path == path), Mount(path, ()))
 
 
 def _only_reads(chosen: Route) -> bool:

@@ -16,8 +16,6 @@ import pytest
 from nova0.controller.api import compute, identity, image, mesh, network, nova0, placement
 from nova0.controller.api.resource import routes_of
 from nova0.controller.api.service import Service
-from nova0.controller.specs import registry
-from nova0.controller.specs.model import Mount
 
 pytestmark = pytest.mark.quick
 
@@ -39,9 +37,7 @@ def test_the_first_part_that_differs_decides_and_a_literal_wins(tmp_path, monkey
         )
     monkeypatch.syspath_prepend(tmp_path)
     services = SimpleNamespace(public_url="", url=str, policy=None)
-    service = Service(
-        registry.apis()["network"], Mount("", ()), lambda: routes_of(importlib.import_module(name)), services, None
-    )
+    service = Service("network", "", lambda: routes_of(importlib.import_module(name)), services, None)
 
     def answers(path):
         environ = {"PATH_INFO": path}

@@ -19,7 +19,6 @@ from nova0.controller.api.service import Routes, Service
 from nova0.controller.auth.tokens import Tokens
 from nova0.controller.errors import ApiError
 from nova0.controller.services import Services
-from nova0.controller.specs.model import Api, Mount
 
 MINIMUM = Version(1, 0)
 MAXIMUM = Version(1, 39)
@@ -32,8 +31,8 @@ route = partial(resource.route, needs="admin", since=str(MINIMUM), until=str(MAX
 
 
 class PlacementService(Service):
-    def __init__(self, api: Api, mount: Mount, routes: Routes, services: Services, tokens: Tokens) -> None:
-        super().__init__(api, mount, routes, services, tokens)
+    def __init__(self, name: str, mount: str, routes: Routes, services: Services, tokens: Tokens) -> None:
+        super().__init__(name, mount, routes, services, tokens)
         self.shape = _shape
 
     def _negotiate(self, environ: dict[str, Any], headers: list[tuple[str, str]]) -> None:
