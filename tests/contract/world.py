@@ -30,6 +30,7 @@ class World:
     def __init__(self, lab):
         self.lab, self.history, self.counts = lab, [(0.0, {})], Counter()
         self.tenants, self.backed_up_at = {}, None  # A purged tenant stays known, because a restore can revive it.
+        self.settled = {}  # This is the last state whose operations are known to have finished.
         self.image = example("images").create(lab.admin, {"name": "base", "visibility": "public"})
         self.add_standby()
 
@@ -181,7 +182,7 @@ class World:
 
     def recover(self, moment):
         """Do what the manual tells an operator after a return to `moment`, and compare the cloud with the history."""
-        lab, latest = self.lab, self.state
+        lab, latest, built = self.lab, self.state, self.settled
         lab.wait_for_host()
 
         def accept():
@@ -209,7 +210,7 @@ class World:
         states = [state for _, state in self.history[first:]]
         for key in {*found, *states[0]}:
             assert found.get(key) in [state.get(key) for state in states], f"{key} is lost or has another content"
-        for key in latest:
+        for key in latest.keys() & built:  # A request that has reached neither a host nor the copy is within the lag.
             if key[1] in ("servers", "volumes") and (key[0], "project", key[0]) in found:
                 assert key in found, f"{key} was not adopted: {differences}"
         self.history.append((time.monotonic(), found))
@@ -221,6 +222,7 @@ class World:
 
     def settle(self):
         wait_until(lambda: not self.operations(), self.operations)
+        self.settled = self.state
 
     def observe(self, tenant):
         """Read everything that a project lists, and verify that it is usable and that the usage is right."""
