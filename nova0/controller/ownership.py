@@ -38,6 +38,11 @@ def ids(kind: Owned, project_ids: Sequence[str]) -> list[str]:
     return [id for (id,) in DATABASE.rows(query, project_ids)]
 
 
+def idle_ids(kind: Owned, project_ids: Sequence[str]) -> list[str]:
+    """Return the IDs of the projects' resources of one kind that are not being deleted."""
+    return ids(kind._replace(live=f"({kind.live}) AND NOT ({kind.deleting})", lingering="FALSE"), project_ids)
+
+
 def blocking(project_id: str) -> dict[str, int]:
     """Count the resources in this cloud that prevent the deletion of a project."""
     return {kind.name: _count(kind, [project_id], kind.blocks) for kind in kinds()}

@@ -111,5 +111,6 @@ def test_a_role_gets_a_workflow_through_its_parts_but_not_through_a_compute_wild
     user, wide, url = holder(cloud, "parts", "demo"), holder(cloud, "wide", "to-purge"), "/nova0/v1/operations"
     assert wide.post(f"{url}/drain", {"host": "unknown"}).status_code == 404
     assert wide.post(f"{url}/purge", {"project_id": cloud.demo.project_id}).status_code == 403
+    assert user.get(f"/nova0/v1/inventory?project_id={wide.project_id}").status_code == 200
     id = user.post(f"{url}/purge", {"project_id": wide.project_id}).json()["operation"]["id"]
     assert [one.get(f"{url}/{id}").status_code for one in (user, cloud.demo)] == [200, 404]

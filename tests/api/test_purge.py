@@ -10,7 +10,9 @@ from nova0.controller.cells.parent import projects as cell_projects
 from nova0.controller.cells.parent.client import UPLINK, CellRefusal, Link
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.identity.class_list import CLASS
+from nova0.controller.volume.operations.delete import Delete
 from nova0.controller.workflows import purge
+from nova0.mesh.errors import StoreMismatch
 from tests.unit.host.lab import kill_host
 from tests.waiting import wait_until
 
@@ -228,7 +230,7 @@ def test_an_unreachable_cell_is_an_obstacle_only_for_its_projects(tree):
 def test_a_purge_waits_for_a_cell_that_fails_after_the_check(tree, monkeypatch):
     owner = tenant(tree)
     make_volume(owner, "/cells/east")
-    monkeypatch.setattr(purge, "CELL_RETRY_INTERVAL_S", 0.1)
+    monkeypatch.setattr(purge, "RETRY_INTERVAL_S", 0.1)
     with tree.cut("east"), monkeypatch.context() as patch:
         patch.setattr(cell_projects, "inventories", lambda *_: {})
         started = start(tree, owner)
@@ -238,6 +240,24 @@ def test_a_purge_waits_for_a_cell_that_fails_after_the_check(tree, monkeypatch):
         )
     ended(tree, started)
     assert count(tree.clouds["east"], "volume", owner) == 0
+
+
+def test_a_deletion_that_a_host_has_refused_is_repeated(tree, monkeypatch):
+    """After a promotion, hosts refuse the deletions of a resumed purge until the database is accepted."""
+    volume = make_volume(owner := tenant(tree), "")
+
+    def refuse(*_):
+        raise StoreMismatch("this host has seen a newer database")
+
+    monkeypatch.setattr(purge, "RETRY_INTERVAL_S", 0.5)
+    monkeypatch.setattr(purge, "DELETION_TIMEOUT_S", 10)
+    with monkeypatch.context() as patch:
+        patch.setattr(Delete, "tell", refuse)
+        started = start(tree, owner)
+        wait_until(
+            lambda: ok(tree.top.admin.get(f"/volume/v3/volumes/{volume}"))["volume"]["status"] == "error_deleting"
+        )
+    ended(tree, started)
 
 
 def test_a_cell_without_the_inventory_route_is_named(tree, monkeypatch):

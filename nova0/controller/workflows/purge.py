@@ -18,17 +18,19 @@ from nova0.controller.errors import NotFound
 from nova0.controller.identity.service import projects, users
 from nova0.controller.network.service import default_network
 from nova0.controller.specs import registry
+from nova0.controller.specs.model import Owned
 from nova0.objects.fields import one_line
 
 DELETION_TIMEOUT_S = 120.0
 CELL_POLL_INTERVAL_S = 0.25
-CELL_RETRY_INTERVAL_S = 5.0
+RETRY_INTERVAL_S = 5.0
 
 
 class PurgeState(Progress, kw_only=True):
     project_ids: list[str]
     user_ids: list[str] = []
     handled: set[str] = set()  # The IDs that the current stage has processed.
+    retried_at_s: float = 0.0  # This was the value of `waited_s` when the failed deletions were last repeated.
 
 
 class Empty(Workflow[PurgeState]):
@@ -48,7 +50,7 @@ class Empty(Workflow[PurgeState]):
                 progress = cell_projects.purge(services, cell, projects_there, self.row.uuid)
             except CellUnreachable:
                 waiting.append(f"the unreachable cell {cell}")
-                pause_s = CELL_RETRY_INTERVAL_S
+                pause_s = RETRY_INTERVAL_S
                 continue
             if progress.error:
                 raise Failed(f"cell {cell}: {one_line(progress.error)}")
@@ -71,10 +73,20 @@ class Empty(Workflow[PurgeState]):
                 elif self.state.waited_s > DELETION_TIMEOUT_S:
                     raise Failed(f"{len(ids)} {kind.name} have not been deleted yet: check their hosts and try again")
                 else:
+                    self._retry_failed(kind)
                     yield False
         self.state.done = len(kinds)
         for id in self.state.project_ids:
             store.write(partial(ownership.delete_dependents, id, is_reset=True))
+
+    def _retry_failed(self, kind: Owned) -> None:
+        """Repeat failed deletions at intervals. After a promotion, hosts refuse them until the database is accepted."""
+        if abs(self.state.waited_s - self.state.retried_at_s) < RETRY_INTERVAL_S:
+            return
+        self.state.retried_at_s = self.state.waited_s
+        for id in self.context.store.read(partial(ownership.idle_ids, kind, self.state.project_ids)):
+            with suppress(NotFound):
+                registry.resolve(kind.delete)(self.caller, id)
 
     def _each(self, stage: str, ids: list[str], action: Callable[[Caller, str], object]) -> Iterator[bool]:
         if self.state.stage != stage:
