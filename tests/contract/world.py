@@ -199,6 +199,8 @@ class World:
                         error := refusal(self.remove, lab.admin, f"{kind}s", one["id"])
                     ) is None or error.status == 404, error
             self.settle()
+        if any("repeat this command" in one["error"] for one in differences):  # A deleted server had its address.
+            wait_until(accept)
         found, projects = {}, {one["id"] for one in lab.admin.call("GET", f"{IDENTITY}/projects")["projects"]}
         for id in projects & self.tenants.keys():
             tenant = self.tenants[id]

@@ -4,6 +4,7 @@ import os
 import shutil
 import signal
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import boto3
 import pytest
@@ -60,7 +61,7 @@ def lab(tmp_path, monkeypatch):
 def through(machine, cloud):
     """Direct a signed-in client to a machine. Without a virtual IP, the catalog names the leader."""
     for service, url in cloud._endpoints.items():
-        cloud._endpoints[service] = f"http://127.0.0.1:{machine.port}/{url.split('/', 3)[3]}"
+        cloud._endpoints[service] = f"http://127.0.0.1:{machine.port}{urlsplit(url).path}"
     return cloud
 
 
