@@ -75,7 +75,8 @@ def inventory(services: Services, project_ids: Sequence[str], *, for_parent: boo
         return Inventory(
             resources=resources,
             blocking={
-                kind.name: _count(kind, project_ids, f"({kind.blocks}) AND NOT ({kind.deleting})") for kind in counted
+                kind.name: _count(kind, project_ids, f"({kind.blocks}) AND NOT ({kind.deleting} OR {kind.automatic})")
+                for kind in counted
             },
             obstacles=[
                 *(f"the {name} of a plug-in must be deleted first" for name in manual),

@@ -217,6 +217,17 @@ def test_a_project_with_a_volume_in_a_cell_is_not_empty(tree):
     ok(tree.top.admin.delete(path))
 
 
+def test_the_network_that_a_cell_has_allocated_goes_with_the_project(tmp_path):
+    with tree_of(tmp_path, east="top") as tree:
+        owner, site = tenant(tree), tree.clouds["east"]
+        ok(site.admin.put(f"{NETWORK}/networks/{external(site.admin)}", {"network": {"is_default": True}}))
+        ok(owner.delete(f"/v2.1/servers/{tree.boot('east', owner)}"))
+        assert count(site, "network", owner) == count(site, "router", owner) == 1
+        ok(tree.top.admin.delete(f"/identity/v3/projects/{owner.project_id}"))
+        wait_until(lambda: not count(site, "project", owner, "id"))
+        assert count(site, "network", owner) == count(site, "router", owner) == 0
+
+
 def test_an_unreachable_cell_is_an_obstacle_only_for_its_projects(tree):
     owner = tenant(tree)
     make_volume(owner, "/cells/east/cells/shop")

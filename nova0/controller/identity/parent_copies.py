@@ -5,8 +5,11 @@ from __future__ import annotations
 from nova0.controller.auth import expiry
 from nova0.controller.db.identity_tables import DomainRow, ProjectRow
 from nova0.controller.errors import Conflict
+from nova0.controller.hooks import Hook
 from nova0.controller.identity.service import domains
 from nova0.objects.cell import ProjectCopy
+
+RELEASE_COPY: Hook[[str], None] = Hook("release_copy")  # A service deletes the project's automatic resources.
 
 
 def ensure_domain(parent_id: str) -> None:
@@ -38,4 +41,5 @@ def delete_project(project_id: str) -> None:
     if ProjectRow.where("parent_id = ? LIMIT 1", project_id):
         raise Conflict(f"Project {project_id} has subprojects.")
     if row := ProjectRow.one("id", project_id):
+        RELEASE_COPY.each(project_id)
         domains.remove_project(row)

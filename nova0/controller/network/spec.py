@@ -34,6 +34,7 @@ SPEC = ServiceSpec(
     ),
     events=(Events("networks"),),
     hooks={
+        "release_copy": "network.service.auto_allocated:remove",
         "purge_obstacles": "network.purge:obstacles",
         "plugin_resources": "network.purge:plugin_resources",
         "release_project": "network.purge:release_project",
@@ -43,16 +44,30 @@ SPEC = ServiceSpec(
     owned=(
         Owned("VPNs", "vpn", "network.service.vpns:delete"),
         Owned("floating IPs", "floating_ip", "network.purge:delete_floating_ip", quota="floatingip"),
-        Owned("routers", "router", "network.purge:delete_router", quota="router"),
-        Owned("ports", "port", "network.service.port_removal:delete", quota="port", blocks="NOT made_by_us"),
+        Owned("routers", "router", "network.purge:delete_router", quota="router", automatic="auto_allocated"),
+        Owned(
+            "ports",
+            "port",
+            "network.service.port_removal:delete",
+            quota="port",
+            automatic="device_id IN (SELECT id FROM router WHERE auto_allocated)",
+            blocks="NOT made_by_us",
+        ),
         Owned(
             "networks",
             "network",
             "network.service.networks:delete",
             quota="network",
+            automatic="auto_allocated",
             blocks="id IN (SELECT network_id FROM subnet) OR id IN (SELECT network_id FROM port)",
         ),
-        Owned("subnets", "subnet", "network.service.subnets:delete", quota="subnet"),
+        Owned(
+            "subnets",
+            "subnet",
+            "network.service.subnets:delete",
+            quota="subnet",
+            automatic="network_id IN (SELECT id FROM network WHERE auto_allocated)",
+        ),
         Owned("subnet pools", "subnet_pool", "network.service.subnet_pools:delete", quota="subnetpool"),
         Owned(
             "security groups",

@@ -78,6 +78,7 @@ class Owned(NamedTuple):
     owner: str = "project_id"
     live: str = "TRUE"  # The other rows are history.
     blocks: str = "TRUE"  # These rows prevent the deletion of their project.
+    automatic: str = "FALSE"  # A cell creates these rows unasked, so its hook `release_copy` deletes them.
     deleting: str = "FALSE"  # These rows are about to disappear.
     lingering: str = "FALSE"  # These rows are deleted but still hold other resources, so a purge waits for them.
     order: str = "created_at DESC"  # A resource can depend on an older one of its kind.

@@ -28,19 +28,20 @@ def get_or_create(caller: Caller, project_id: str, *, dry_run: bool = False) -> 
 @service_call("network DELETE /auto-allocated-topology/{id}", needs="member", resource="auto_allocated_topology")
 def delete(caller: Caller, project_id: str) -> None:
     access.owner(caller, project_id)
+    caller.store.write(lambda: remove(project_id))
 
-    def transaction() -> None:
-        for router in RouterRow.where("project_id = ? AND auto_allocated", project_id):
-            router.routes = []
-            for row in _networks_of(project_id):
-                own = {subnet.id for subnet in allocation.subnets_of(row.id)}
-                for subnet_id in own & {one.subnet_id for one in router_ports.held_inside(router.id)}:
-                    routing.remove_interface(router, None, subnet_id)
-            routing.remove(router)
+
+def remove(project_id: str) -> None:
+    """Delete a project's automatic network and router in a transaction. Raise Conflict if they are in use."""
+    for router in RouterRow.where("project_id = ? AND auto_allocated", project_id):
+        router.routes = []
         for row in _networks_of(project_id):
-            networks.remove(row)
-
-    caller.store.write(transaction)
+            own = {subnet.id for subnet in allocation.subnets_of(row.id)}
+            for subnet_id in own & {one.subnet_id for one in router_ports.held_inside(router.id)}:
+                routing.remove_interface(router, None, subnet_id)
+        routing.remove(router)
+    for row in _networks_of(project_id):
+        networks.remove(row)
 
 
 def for_server(caller: Caller, liveness: Liveness) -> None:
