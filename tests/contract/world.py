@@ -4,6 +4,7 @@ The model is a history of states. A state maps (project, kind, ID) to a resource
 to an earlier moment, each resource must have a content that it had at or after that moment, where absence counts too.
 """
 
+import json
 import time
 from collections import Counter
 from contextlib import suppress
@@ -241,6 +242,8 @@ class World:
             for id, server in shown["servers"].items()
             for one in server["os-extended-volumes:volumes_attached"]
         }
+        guests = json.loads((self.lab.host.state / "fake-guests.json").read_text()) if shown["servers"] else {}
+        assert attached == {(id, volume) for id in shown["servers"] for volume in guests[id]["volumes"].values()}
         objects = example("buckets").read(tenant, tenant.project)
         self.verify_usage(tenant, shown, objects)
         found = {(project, "objects", key): data for key, data in objects.items()} | {

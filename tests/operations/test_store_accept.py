@@ -3,6 +3,7 @@
 import msgspec
 import pytest
 
+from nova0.controller.compute.hosts import outdated_servers
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.recovery import inventory, missing
 from nova0.host.operations import adopt
@@ -11,7 +12,7 @@ from nova0.mesh.errors import BadArguments
 from tests.operations import checker
 from tests.operations.cases import CASES, LIVE
 from tests.operations.client import HOST
-from tests.operations.recovery import accept, client, differences, snapshot
+from tests.operations.recovery import accept, client, differences, set_doubt, snapshot
 from tests.operations.test_boot_from_volume import backed
 from tests.operations.test_server_volumes import attach
 from tests.operations.test_volume_migration import act, migrated, one_place
@@ -167,6 +168,27 @@ def test_new_and_grown_volumes_are_found_and_an_attached_one_needs_no_adoption(w
     assert (world.volume(attached)["name"], world.volume(attached)["status"]) == ("data", "in-use")
     assert world.volume(grown)["size"] == 3
     assert outcomes(accept(world, adopt=True))[from_volume] == ("new", True)
+    assert_consistent(world)
+
+
+@pytest.mark.parametrize("has_reported", [False, True])
+def test_an_attachment_after_the_last_heartbeat_is_found(world, has_reported):
+    """A host learns of commits from heartbeats, so it can trust a standby's copy that lacks the last change."""
+    server, volume, detached = world.boot(), world.new_volume(), world.new_volume()
+    restore = snapshot(world)
+    attach(world, server, volume)
+    attach(world, server, detached)
+    assert world.request("DELETE", f"/v2.1/servers/{server}/os-volume_attachments/{detached}").ok
+    world.wait_idle()
+    generations = dict(world.sql("SELECT id, generation FROM volume"))
+    restore()
+    set_doubt(world, "")
+    if has_reported:
+        reconnect(world)
+    assert outcomes(accept(world)) == {server: ("changed", True)}
+    assert world.volume(volume)["status"] == "in-use"
+    assert all(number >= generations[id] for id, number in world.sql("SELECT id, generation FROM volume"))
+    assert not world.store.read(lambda: outdated_servers.is_marked(server))
     assert_consistent(world)
 
 

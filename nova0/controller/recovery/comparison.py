@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from functools import partial
 
-from nova0.controller.compute.hosts import kept_copies
+from nova0.controller.compute.hosts import kept_copies, outdated_servers
 from nova0.controller.conductor.operation import OperationContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow
@@ -50,6 +50,8 @@ def compare(context: OperationContext, *, apply: bool, adopt: bool, choose: Coll
         is_complete = not inventory.failed and all(one.state not in ("busy", "unreachable") for one in shown)
         store.write(partial(missing.record, shown, is_complete=is_complete))
         updated = {one.difference.id for one in findings if one.difference.applied}
+        pending = {one.id for one in shown} - updated
+        store.write(partial(outdated_servers.forget, set(inventory.servers) - pending))
         for volume_id in list(inventory.volumes):
             store.write(partial(volume_rows.follow_exports, inventory, volume_id, updated))
         if updated:

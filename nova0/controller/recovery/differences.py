@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
+from nova0.controller.compute.hosts import outdated_servers
 from nova0.controller.db.compute_tables import InstanceRow, PastInstanceRow
 from nova0.controller.hosts import deferred_calls
 from nova0.controller.network import facade as networks
@@ -67,7 +68,8 @@ def of_server(inventory: Inventory, uuid: str, choose: Collection[str]) -> Findi
     if list(copies) == [row.host]:
         if _is_taken_spare(row, copies[newest]):
             return finding("changed", "is no longer a spare", newest)
-        is_current = lead >= 0 if newest in inventory.ahead else lead > 0
+        is_newer = copies[newest].guest.generation > row.generation
+        is_current = is_newer or (lead >= 0 and (newest in inventory.ahead or outdated_servers.is_marked(uuid)))
         changes = _changes(row, copies[newest]) if is_current else []
         return finding("changed", f"differs in its {', '.join(changes)}", newest) if changes else None
     if len(copies) == 1 and (lead > 0 or (lead == 0 and row.host in inventory.answered)):

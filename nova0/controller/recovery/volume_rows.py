@@ -150,7 +150,8 @@ def follow_exports(inventory: Inventory, volume_id: str, updated: Collection[str
         return
     attached = [one for one in attachments.of_volume(volume_id) if attachments.is_a_guests(one)]
     subjects = {volume_id, *(one.server_id or "" for one in attached)}
-    if (row.host not in inventory.ahead and subjects.isdisjoint(updated)) or any(map(inventory.is_busy, subjects)):
+    is_ahead = row.host in inventory.ahead or copy.volume.generation > row.generation
+    if (not is_ahead and subjects.isdisjoint(updated)) or any(map(inventory.is_busy, subjects)):
         return
     table = VolumeExportRow
     table.delete().where(table.volume_id == volume_id, table.name.not_in([one.name for one in copy.exports])).execute()

@@ -12,7 +12,7 @@ import msgspec
 from peewee import fn
 
 from nova0.controller.compute import migrations
-from nova0.controller.compute.hosts import kept_copies
+from nova0.controller.compute.hosts import kept_copies, outdated_servers
 from nova0.controller.conductor import instance_actions, kinds
 from nova0.controller.db.base_table import now
 from nova0.controller.db.changes.batch import ADMINS
@@ -153,6 +153,7 @@ def reconcile(host: str, guests: list[GuestInfo]) -> list[UnassignedGuest]:
 def _catch_up(row: InstanceRow, guest: GuestInfo) -> None:
     """Its own host is ahead, so this store is from a backup, and all its calls would be stale."""
     _log(logging.WARNING, "server %s has a newer state on %s than in the database", row.uuid, row.host)
+    outdated_servers.mark(row.uuid)
     if guest.generation // STRIDE > row.generation // STRIDE:
         if migration := instances.unconfirmed_migration(row.uuid):  # whose old disk may be the only one by now
             migrations.set_status(migration.uuid, "error")
