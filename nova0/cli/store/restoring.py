@@ -186,7 +186,7 @@ def _refuse_if_in_use(database: Connection) -> None:
 
 
 def _put_files(scratch: Path, state_path: Path) -> None:
-    """Only what is not there: keys of a machine that lives are newer than the backup's, and images never change."""
+    """Install the missing data files and keys. Existing keys are kept, because they may be newer than the backup."""
     storage.make_folder(state_path)
     for name in state_files.data_files(scratch):
         if not (state_path / name).exists():
@@ -196,12 +196,9 @@ def _put_files(scratch: Path, state_path: Path) -> None:
         if source.exists() and not (any(place.iterdir()) if place.is_dir() else place.exists()):
             if source.is_dir():
                 source.chmod(0o755 if name == "tls" else 0o700)
-            if source.stat().st_dev == place.parent.stat().st_dev:
-                source.rename(place)
+                atomic_file.move_directory(source, place)
             else:
-                with source.open("rb") as unpacked, atomic_file.writing(place) as out:
-                    shutil.copyfileobj(unpacked, out)
-            atomic_file.sync_folder(place.parent)
+                atomic_file.move(source, place)
 
 
 def _wait_for_controller(state_path: Path) -> None:

@@ -67,7 +67,6 @@ ALLOWED = {
     ("nova0/controller/recovery/archive.py", "write"): "a tar into what atomic_file.writing opened",
     ("nova0/controller/recovery/archive.py", "unpack"): "into what atomic_file.writing opened",
     ("nova0/cli/store/restoring.py", "_put_store"): "moves a store that was written whole",
-    ("nova0/cli/store/restoring.py", "_put_files"): "moves files that were written whole",
     ("nova0/processes/api_workers/worker.py", "Worker.start"): "no file: the name of the process",
     ("nova0/system/programs.py", "run"): "no file: a program's input, in memory",
     ("nova0/host/virt/baremetal/driver.py", "BareMetalDriver._deploy"): "a scratch directory for one deploy",
