@@ -183,12 +183,13 @@ def test_an_attachment_after_the_last_heartbeat_is_found(world, has_reported):
     generations = dict(world.sql("SELECT id, generation FROM volume"))
     restore()
     set_doubt(world, "")
+    world.store.write(lambda: outdated_servers.mark("deleted"))
     if has_reported:
         reconnect(world)
     assert outcomes(accept(world)) == {server: ("changed", True)}
     assert world.volume(volume)["status"] == "in-use"
     assert all(number >= generations[id] for id, number in world.sql("SELECT id, generation FROM volume"))
-    assert not world.store.read(lambda: outdated_servers.is_marked(server))
+    assert not world.store.read(lambda: any(map(outdated_servers.is_marked, (server, "deleted"))))
     assert_consistent(world)
 
 

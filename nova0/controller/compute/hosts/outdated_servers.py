@@ -6,6 +6,7 @@ A guest's generation then is the only sign, and the host's next report erases it
 
 from __future__ import annotations
 
+from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import FactRow
 
 _PREFIX = "outdated server "
@@ -20,7 +21,8 @@ def is_marked(uuid: str) -> bool:
 
 
 def forget(uuids: set[str]) -> None:
-    """Remove the marks of the servers that have been reconciled."""
+    """Remove the marks of these servers, which have been reconciled, and of all deleted servers."""
     for row in FactRow.where("name LIKE ?", f"{_PREFIX}%"):
-        if row.name.removeprefix(_PREFIX) in uuids:
+        uuid = row.name.removeprefix(_PREFIX)
+        if uuid in uuids or not InstanceRow.where("uuid = ? AND deleted_at IS NULL", uuid, names=("uuid",)):
             row.delete_instance()
