@@ -87,3 +87,9 @@ def test_its_table_is_compared_with_its_migration():
     )
     done = subprocess.run([sys.executable, "-c", program], cwd=HERE, capture_output=True, text=True, timeout=60)
     assert {"WidgetRow", "NetworkRow"} <= set(done.stdout.split()), done.stderr
+
+
+def test_a_purge_names_it_and_deletes_nothing(added, widget):
+    answer = added.admin.post("/nova0/v1/operations/purge", {"project_id": added.demo.project_id})
+    assert answer.status_code == 409 and "the widgets of a plug-in" in answer.text
+    assert added.demo.get(f"{V2}/widgets/{widget['id']}").status_code == 200

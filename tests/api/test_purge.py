@@ -308,3 +308,11 @@ def test_a_server_on_an_unreachable_host_is_an_obstacle_until_the_host_is_fenced
         fence = {"host": "top-host", "binary": "nova-compute", "forced_down": True}
         ok(tree.top.admin.put("/v2.1/os-services/force-down", fence, version="2.11"))
         complete(tree, owner)
+
+
+def test_only_an_administrator_sees_the_inventory_and_its_obstacles_are_limited(tree):
+    owner, admin = tenant(tree), tree.top.admin
+    ok(admin.post(f"{NETWORK}/ports", {"ports": [{"network_id": make_network(owner, "")}] * 25}))
+    obstacles = ok(admin.get(path := f"/nova0/v1/inventory?project_id={owner.project_id}"))["obstacles"]
+    assert len(obstacles) == 20 and obstacles[-1] == "there are further obstacles"
+    assert [one.get(path).status_code for one in (owner, tree.top.reader)] == [403, 403]

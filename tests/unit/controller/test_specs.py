@@ -11,6 +11,7 @@ from types import SimpleNamespace
 
 import msgspec
 import pytest
+from gevent.event import Event
 
 from nova0.controller.db import base_table
 from nova0.controller.db.identity_tables import CatalogServiceRow
@@ -135,3 +136,9 @@ def test_another_machine_cannot_name_a_path_outside_the_data_directories(directo
     for value, kind in ((directory, Shard), (f"{directory}/{'0' * 32}", DataFile)):
         with pytest.raises(msgspec.ValidationError):
             msgspec.convert(value, kind)
+
+
+def test_a_frozen_database_does_not_block_the_metrics(monkeypatch):
+    monkeypatch.setattr(issues, "METRICS_TIMEOUT_S", 0.01)
+    [family] = issues.families(SimpleNamespace(store=SimpleNamespace(read=lambda _: Event().wait())))
+    assert family.samples == []
