@@ -223,7 +223,10 @@ class Projects(Message, frozen=True, kw_only=True):
 
 
 class Inventory(Message, frozen=True, kw_only=True):
-    """What some projects own at one site and below it. `blocking` counts what prevents the deletion of a project."""
+    """Counts the resources of some projects at one site and in its cells, by kind.
+
+    `blocking` counts only the resources that prevent the deletion of their project.
+    """
 
     resources: Annotated[dict[Label, Count], Meta(max_length=256)] = {}
     blocking: Annotated[dict[Label, Count], Meta(max_length=256)] = {}

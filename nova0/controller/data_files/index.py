@@ -56,5 +56,8 @@ class Index(ABC):
         return False
 
     def delete_lost(self, lost: Resource) -> None:
-        """Delete a resource whose data is gone, inside a transaction."""
+        """Delete a resource whose data is gone, inside a transaction. Callers check `deletes_lost` first.
+
+        This method is optional, because users delete most lost resources through their ordinary API.
+        """
         raise NotImplementedError

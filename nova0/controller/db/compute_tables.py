@@ -385,7 +385,7 @@ class HostRow(Table):
     updated_at = FloatField(default=now)
 
     publishes = (
-        # `conductor.reports` publishes the relevant changes of `state`.
+        # `compute.hosts.reports` publishes the relevant changes of `state`.
         Publication("hosts", TO_ADMINS, ignored_columns=("state", "updated_at", "self_fence", "lease_renewed_at")),
     )
 

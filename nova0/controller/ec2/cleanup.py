@@ -18,7 +18,7 @@ from nova0.controller.ec2.tables import RecordRow
 TOKEN_LIFETIME_S = 86_400
 
 
-def sweep(store: Store, state_dir: Path | None = None) -> None:
+def sweep(store: Store, state_dir: Path) -> None:
     """Remove old client tokens, and the records of resources that were deleted through another API."""
     for (project_id,) in store.read(lambda: DATABASE.rows("SELECT DISTINCT project_id FROM ec2_record")):
         stale = store.read(partial(_stale, project_id))  # IDs are never reused, so these stay stale.

@@ -8,14 +8,14 @@ from typing import Protocol
 
 @dataclass(frozen=True, kw_only=True)
 class HostStatus:
-    """What the mesh says of one compute host now."""
+    """The current liveness of one compute host, as reported by the mesh."""
 
     host: str
     alive: bool
-    status: str  # mesh.bus.Status value
-    age_s: float | None  # since its last sign of life
+    status: str  # This is a value of mesh.bus.Status.
+    age_s: float | None  # This is the time since the host last responded.
     detail: str = ""
-    is_own: bool = False  # the controller runs on that machine
+    is_own: bool = False  # Whether the controller runs on the same machine.
 
     @property
     def incompatibility(self) -> str:
@@ -24,15 +24,17 @@ class HostStatus:
 
 
 class Hosts(Protocol):
-    """Liveness of compute hosts, in seconds, not by a database heartbeat."""
+    """Reports the liveness of compute hosts from mesh heartbeats, which detect a failure within seconds."""
 
     def status_of(self, host: str) -> HostStatus: ...
 
     def is_alive(self, host: str) -> bool:
-        """`status_of(host).alive` as of a moment ago, at a cost that does not grow with the hosts: for lists."""
+        """Return the recent liveness of a host in constant time, which suits long lists."""
 
     def all(self) -> list[HostStatus]: ...
 
     def evicted(self) -> dict[str, tuple[str, float]]:
-        """host -> why, and when (seconds since 1970): no controller asks it anything any more, and what runs there
-        is not known, until a machine of that name joins again. From any thread."""
+        """Return the reason and the Unix time of each host's eviction. Any thread may call this method.
+
+        Controllers do not contact such a host, so its guests are unknown until a machine of that name joins again.
+        """

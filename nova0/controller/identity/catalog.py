@@ -1,5 +1,7 @@
-"""The service catalog. nova0's own services follow from the public address: nothing to configure, nothing to get wrong.
-Others are added by an administrator. All but `id_of` runs inside a closure of the store."""
+"""Builds the service catalog from the declarations and from the entries that administrators have added.
+
+The URLs of the declared services follow from the public address. Call these functions inside a transaction.
+"""
 
 from __future__ import annotations
 

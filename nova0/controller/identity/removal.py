@@ -1,7 +1,6 @@
-"""Deleting users, groups, roles and projects with all that hangs on them. Inside a store closure.
+"""Deletes users, groups, roles and projects with their dependent rows. Call these functions inside a transaction.
 
-What costs something (servers, volumes, images, networks) is never left without an owner, nor destroyed unsaid: a
-project that still has any stays.
+A project that still owns resources is not deleted, so no resource is orphaned or destroyed implicitly.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ RELEASE_USER: Hook[[str], None] = Hook("release_user")
 
 
 class StillUsed(Exception):
-    """The message says by what."""
+    """A project still owns resources, which the message lists."""
 
 
 def user(user_id: str) -> None:

@@ -1,4 +1,4 @@
-"""Declares the network resources that projects own. Quotas, tags and project deletion use these declarations."""
+"""Describes the resources of the Network API, including those of plug-ins, for its quotas and tags."""
 
 from __future__ import annotations
 

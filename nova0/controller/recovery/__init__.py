@@ -1,1 +1,1 @@
-"""Brings the store and the hosts back into agreement after a restore. See docs/how-to/restore.md."""
+"""Writes backups, and reconciles the database with the hosts after a restore. See docs/how-to/restore.md."""

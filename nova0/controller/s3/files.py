@@ -65,7 +65,7 @@ def received(state_dir: Path, content: Content, *, algorithm: str, encrypted: bo
 
     def finish() -> None:
         os.fsync(file.fileno())
-        make_directories(state_dir, final.parent)
+        _make_directories(state_dir, final.parent)
         os.link(marker, final)
         atomic_file.sync_folder(final.parent)
         row.sealed_key = Vault(state_dir).sealed(key.hex()) if key else None
@@ -180,14 +180,14 @@ def retained(state_dir: Path) -> Iterator[None]:
 
 
 def _create(state_dir: Path, marker: Path, length: int) -> BinaryIO:
-    make_directories(state_dir, marker.parent)
+    _make_directories(state_dir, marker.parent)
     _check_space(marker.parent, length)
     file = open(marker, "xb", buffering=0, opener=partial(os.open, mode=0o600))  # noqa: SIM115
     _lock(file, fcntl.LOCK_SH)
     return file
 
 
-def make_directories(state_dir: Path, directory: Path) -> None:
+def _make_directories(state_dir: Path, directory: Path) -> None:
     """Durably create a directory inside the object store, and the store itself if necessary."""
     if not directory.is_dir():
         for one in (state_dir / DIRECTORY, directory):

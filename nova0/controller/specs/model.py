@@ -73,12 +73,12 @@ class Owned(NamedTuple):
     name: str  # The inventory and the messages use this plural.
     table: str
     delete: Reference  # A purge calls this function with an administrator and an ID. It may finish later.
-    quota: str = ""  # This quota limits the number of these resources.
+    quota: str = ""  # The contract suite verifies that the service enforces this limit on their number.
     id: str = "id"
     owner: str = "project_id"
     live: str = "TRUE"  # The other rows are history.
     blocks: str = "TRUE"  # These rows prevent the deletion of their project.
-    automatic: str = "FALSE"  # A cell creates these rows unasked, so its hook `release_copy` deletes them.
+    automatic: str = "FALSE"  # A cell allocates these rows automatically, and the hook `release_copy` deletes them.
     deleting: str = "FALSE"  # These rows are about to disappear.
     lingering: str = "FALSE"  # These rows are deleted but still hold other resources, so a purge waits for them.
     order: str = "created_at DESC"  # A resource can depend on an older one of its kind.

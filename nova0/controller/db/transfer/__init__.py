@@ -1,1 +1,1 @@
-"""A store from one place to another: copies between databases, backups."""
+"""Copies and compares whole databases."""

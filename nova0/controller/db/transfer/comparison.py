@@ -15,6 +15,7 @@ class Comparison:
         self._replaced = replaced
 
     def later(self, table: type[T], condition: str = "TRUE", *values: Any) -> list[T]:
+        """Return the matching rows of the replaced database."""
         with self._replaced.bound():
             return table.where(condition, *values)
 
