@@ -3,57 +3,36 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple
 
 from nova0.controller.compute import create
 from nova0.controller.compute.service import servers
 from nova0.controller.db.image_tables import ImageRow
-from nova0.controller.db.network_tables import PortRow, SubnetRow
-from nova0.controller.ec2 import instance_types, kinds, public_ips, zones
+from nova0.controller.ec2 import instance_types, kinds, zones
 from nova0.controller.ec2.account import Account, Item, bad_combination, invalid
 from nova0.controller.ec2.actions import (
-    dhcp_options,
     images,
     instance_attributes,
     instances,
-    interfaces,
     key_pairs,
     launch_disks,
-    security_groups,
-    subnets,
+    launch_interfaces,
     tags,
 )
 from nova0.controller.ec2.kinds import INSTANCE, INTERFACE, SUBNET, VOLUME
 from nova0.controller.ec2.registry import action
 from nova0.controller.errors import AwsError, BadRequest
-from nova0.controller.network import addresses, allocation, server_ports
-from nova0.controller.network.routing import router_ports
-from nova0.controller.network.service import ports
-from nova0.controller.network.service.port_specs import PortChanges
+from nova0.controller.network import addresses, server_ports
 from nova0.controller.servers import block_devices
 from nova0.controller.servers.block_devices import Device
 
-MAX_INTERFACES = 16
-_MEMBERS = {
+_MEMBERS = launch_interfaces.MEMBERS | {
     "Placement": "AvailabilityZone",
-    "NetworkInterfaces": "AssociatePublicIpAddress DeleteOnTermination Description DeviceIndex Groups "
-    "NetworkInterfaceId PrivateIpAddress PrivateIpAddresses SecondaryPrivateIpAddressCount SubnetId",
     "BlockDeviceMappings": "DeviceName Ebs NoDevice",
     "BlockDeviceMappings.Ebs": "DeleteOnTermination Encrypted SnapshotId VolumeSize VolumeType",
 }
 _FIXED = {f"MetadataOptions.{name}": (value,) for name, value in instances.METADATA_OPTIONS.items()}
 _FIXED |= {"Placement.Tenancy": ("default",), "CreditSpecification.CpuCredits": ("unlimited",)}
-_FIXED |= {"NetworkInterfaces.InterfaceType": ("interface",)}
-
-
-class _Interface(NamedTuple):
-    """A requested network interface. It names either an existing port or a subnet."""
-
-    wanted: Item
-    port: PortRow | None
-    subnet: SubnetRow
-    vpc_id: str
-    groups: list[str]
+_FIXED |= launch_interfaces.FIXED
 
 
 @action("compute POST /servers", members=_MEMBERS, fixed=_FIXED)
@@ -87,7 +66,7 @@ def run_instances(
         "PrivateIpAddress": private_ip_address,
         "Groups": security_group_ids,
     }
-    nics = _interfaces(account, network_interfaces or [single], security_groups)
+    nics = launch_interfaces.requested(account, network_interfaces or [single], security_groups)
     if max_count > 1 and any(
         one.port or one.wanted.get("PrivateIpAddress") or one.wanted.get("PrivateIpAddresses") for one in nics
     ):
@@ -144,7 +123,7 @@ def run_instances(
             stop_protected=disable_api_stop,
         )
         for nic, port in zip(nics, server_ports.create_all(row, row.spec.requested_networks), strict=True):
-            all_ports.append(_configure(account, nic, port, is_only=len(nics) == 1))
+            all_ports.append(launch_interfaces.configure(account, nic, port, is_only=len(nics) == 1))
             tags.add(account, INTERFACE.id_of(port.id), [] if nic.port else wanted_tags[INTERFACE])
         tags.add(account, id, wanted_tags[INSTANCE])
     items = instances.describe(account, {kinds.instance_id(row): row for row in rows}, all_ports)
@@ -163,26 +142,6 @@ def _devices(image: ImageRow, disks: list[launch_disks.Disk]) -> tuple[str, list
     return image.id if image.properties.get(block_devices.PROPERTY) else root_image, devices
 
 
-def _interfaces(account: Account, wanted: Sequence[Item], group_names: Sequence[str]) -> list[_Interface]:
-    indexes = sorted(one.get("DeviceIndex", -1) for one in wanted)
-    if indexes[0] != 0 or len(set(indexes)) < len(indexes) or len(indexes) > MAX_INTERFACES:
-        raise invalid(f"Up to {MAX_INTERFACES} network interfaces need distinct device indexes, and one must be 0.")
-    found = []
-    for one in sorted(wanted, key=lambda one: one["DeviceIndex"]):
-        port = account.get(INTERFACE, one["NetworkInterfaceId"]) if one.get("NetworkInterfaceId") else None
-        if port and any(value for name, value in one.items() if name not in ("NetworkInterfaceId", "DeviceIndex")):
-            raise bad_combination("An existing network interface can have no other parameter than its device index.")
-        if port and port.device_id:
-            raise AwsError("InvalidNetworkInterface.InUse", f"Interface: [{one['NetworkInterfaceId']}] in use.")
-        held = [SUBNET.id_of(each.subnet_id) for each in router_ports.held_by(port.id)] if port else []
-        if not (subnet_id := held[0] if held else one.get("SubnetId") or subnets.default_id(account)):
-            raise AwsError("MissingInput", "No subnets found for the default VPC. Please specify a subnet.")
-        subnet, vpc_id = account.get(SUBNET, subnet_id), kinds.vpc_of(account, subnet_id)
-        groups = [] if port else security_groups.for_interface(account, vpc_id, one.get("Groups", ()), group_names)
-        found.append(_Interface(one, port, subnet, vpc_id, groups))
-    return found
-
-
 def _zone(account: Account, name: str | None, subnet_id: str) -> tuple[str, str] | None:
     """Return the requested name and the zone that it selects. A subnet that was created in a zone determines both."""
     zone = (name, zones.resolve(account, name)) if name else None
@@ -190,40 +149,3 @@ def _zone(account: Account, name: str | None, subnet_id: str) -> tuple[str, str]
     if zone and of_subnet and zone[1] != of_subnet[1]:
         raise invalid(f"Subnet '{subnet_id}' is in the availability zone {of_subnet[0]}, not {name}.")
     return zone or of_subnet
-
-
-def _is_in_subnet(port: PortRow, subnet: SubnetRow) -> bool:
-    """Return whether a new port got its address from this subnet, and not from another one of the same network."""
-    is_only = len(allocation.subnets_of(subnet.network_id)) == 1
-    return is_only or any(one.subnet_id == subnet.id for one in router_ports.held_by(port.id))
-
-
-def _configure(account: Account, nic: _Interface, port: PortRow, *, is_only: bool) -> PortRow:
-    """Apply the options of a network interface to the port that the server got, and return the updated port."""
-    wanted, id = nic.wanted, INTERFACE.id_of(port.id)
-    if wanted["DeviceIndex"] != port.position:
-        account.save(id, index=(port.device_id, wanted["DeviceIndex"]))
-    if nic.port:
-        return port
-    listed, more = wanted.get("PrivateIpAddresses", ()), wanted.get("SecondaryPrivateIpAddressCount", 0)
-    fixed = interfaces.fixed_ips(nic.subnet, wanted.get("PrivateIpAddress", ""), listed, more)
-    is_placed = fixed == [{"subnet_id": nic.subnet.id}] and _is_in_subnet(port, nic.subnet)
-    changes = PortChanges(
-        description=wanted.get("Description") or None,
-        fixed_ips=None if is_placed else fixed,
-        security_groups=nic.groups if port.port_security_enabled and nic.groups != port.security_groups else None,
-        extra_dhcp_opts=dhcp_options.port_options(account, nic.vpc_id) or None,
-    )
-    if changes.given():
-        ports.update(account.caller, port.id, changes)
-        port = PortRow.known("id", port.id)
-    if not wanted.get("DeleteOnTermination", True):
-        port = ports.set_deleted_with_server(account.caller, port.id, False)
-    is_public = wanted.get("AssociatePublicIpAddress")
-    if is_public or (is_public is None and is_only and subnets.maps_public_ips(account, SUBNET.id_of(nic.subnet.id))):
-        routers = public_ips.routers_of(nic.subnet)
-        if nic.vpc_id != kinds.default_vpc_id(account) and not any(one.external_network_id for one in routers):
-            account.save(id, wants_public_ip=nic.vpc_id)  # AttachInternetGateway assigns the address.
-        else:
-            public_ips.assign(account, port, public_ips.network(account).id)
-    return port
