@@ -7,8 +7,10 @@ import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import cache
+from pathlib import Path
 from typing import Any
 
+import msgspec
 import re2
 
 from nova0.controller.ec2.account import Item, invalid
@@ -16,6 +18,8 @@ from nova0.controller.errors import AwsError
 
 MAX_VALUES = 200
 MAX_RESULTS = 1000
+# scripts/aws-model extracts the documented filters of each action, with their paths where the name determines one.
+DOCUMENTED: dict[str, dict[str, str]] = msgspec.json.decode(Path(__file__).with_suffix(".json").read_bytes())["filters"]
 
 
 @dataclass(frozen=True)
@@ -25,12 +29,13 @@ class Query:
     filters: list[Item] = field(default_factory=list)
     max_results: int | None = None
     next_token: str = ""
+    action: str = ""
 
-    def page(self, member: str, items: dict[str, Item], names: str, tags: str = "Tags") -> Item:
+    def page(self, member: str, items: dict[str, Item], names: str = "", tags: str = "Tags") -> Item:
         """Return the response with the matching items, which are ordered by their keys.
 
-        `names` lists the supported filters as NAME=PATH, where PATH selects members of an item. The default PATH is the
-        name in camel case. `tags` is the member that the tag filters read.
+        `names` adds to the documented filters, as NAME=PATH, where PATH selects members of an item. The default PATH is
+        the name in camel case. `tags` is the member that the tag filters read.
         """
         if sum(len(one.get("Values", ())) for one in self.filters) > MAX_VALUES:
             raise AwsError("FilterLimitExceeded", f"A request can have at most {MAX_VALUES} filter values.")
@@ -40,7 +45,7 @@ class Query:
             after = base64.b64decode(self.next_token, b"-_", validate=True).decode()
         except ValueError:
             raise AwsError("InvalidPaginationToken", "The pagination token is invalid.") from None
-        tests = [_test(one, _paths(names), tags) for one in self.filters]
+        tests = [_test(one, _paths(self.action, names), tags) for one in self.filters]
         keys = [key for key in sorted(items) if key > after and all(test(items[key]) for test in tests)]
         shown = keys[: self.max_results]
         token = {"NextToken": base64.urlsafe_b64encode(shown[-1].encode()).decode()} if shown != keys else {}
@@ -48,9 +53,9 @@ class Query:
 
 
 @cache
-def _paths(names: str) -> dict[str, list[str]]:
-    pairs = (one.partition("=") for one in names.split())
-    return {name: (path or name.title().replace("-", "")).split(".") for name, _, path in pairs}
+def _paths(action: str, names: str) -> dict[str, list[str]]:
+    paths = DOCUMENTED.get(action, {}) | dict(one.partition("=")[::2] for one in names.split())
+    return {name: (path or name.title().replace("-", "")).split(".") for name, path in paths.items()}
 
 
 def _test(wanted: Item, paths: dict[str, list[str]], tags: str) -> Callable[[Item], bool]:
@@ -80,7 +85,7 @@ def _values(value: Any, path: list[str]) -> Iterator[str]:
     if isinstance(value, list):
         for one in value:
             yield from _values(one, path)
-    elif value is not None and path:
-        yield from _values(value.get(path[0]), path[1:])
-    elif value is not None:
+    elif isinstance(value, dict):
+        yield from _values(value.get(path[0]) if path else None, path[1:])
+    elif value is not None and not path:
         yield str(value).lower() if isinstance(value, bool) else str(value)

@@ -33,7 +33,7 @@ class Action:
         arguments, rest = {}, {name: value for name, value in given.items() if name != "DryRun"}
         if "query" in self.parameters:
             filters, max_results, token = (rest.pop(name, None) for name in _QUERY)
-            arguments["query"] = Query(filters or [], max_results, token or "")
+            arguments["query"] = Query(filters or rest.pop("Filter", []), max_results, token or "", self.name)
         for name, value in rest.items():
             if parameter := self.parameters.get(name.lower()):
                 self._check_members(name, value)
