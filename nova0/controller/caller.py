@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Concatenate, ParamSpec, TypeVar
 
 from nova0.controller import atomic
+from nova0.controller.auth.aws_policy.requester import Requester
 from nova0.controller.auth.tokens import Identity
 from nova0.controller.context import RequestContext
 from nova0.controller.db.store import Store
@@ -27,6 +28,7 @@ class Caller:
     services: Services
     identity: Identity | None = None
     policy_applied: bool = False  # Whether `context` already has the roles that policy_file grants for this call.
+    aws: Requester = field(default_factory=Requester)  # Only the routes that apply AWS policies set this.
 
     @property
     def store(self) -> Store:

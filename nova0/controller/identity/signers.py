@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-import hashlib
 from typing import NamedTuple
 
 import msgspec
 
+from nova0.controller.auth.aws_policy.requester import RoleSession
+from nova0.controller.auth.aws_policy.requester import account_id as account_id
 from nova0.controller.auth.tokens import Identity, TokenInvalid, look_up, mark_of
 from nova0.controller.db.identity_tables import CredentialRow, UserRow
 from nova0.controller.identity import credentials, login
@@ -16,6 +17,7 @@ from nova0.controller.services import Services
 class Signer(NamedTuple):
     secret: str
     identity: Identity
+    session: RoleSession | None = None
 
 
 def find(services: Services, access_id: str) -> Signer | None:
@@ -38,8 +40,3 @@ def find(services: Services, access_id: str) -> Signer | None:
         return services.tokens.cached(access_id, load)
     except TokenInvalid:
         return None
-
-
-def account_id(project_id: str) -> str:
-    """Return the 12-digit AWS account ID of a project. It is a label, and never grants access."""
-    return f"{int.from_bytes(hashlib.sha256(project_id.encode()).digest()[:8]) % (9 * 10**11) + 10**11}"

@@ -15,6 +15,7 @@ from urllib.parse import parse_qsl
 from nova0 import log
 from nova0.controller.api import authentication
 from nova0.controller.api.http import connections, request_ids
+from nova0.controller.auth.aws_policy.requester import Requester, RoleSession
 from nova0.controller.auth.tokens import Identity
 from nova0.controller.caller import Caller
 from nova0.controller.db.store import StoreDamaged, StoreUnavailable
@@ -43,7 +44,9 @@ class Message:
     def __init__(self, services: Services, environ: dict[str, Any]) -> None:
         self.services, self.environ, self.method = services, environ, str(environ["REQUEST_METHOD"])
         self.request_id: str = environ.get("nova0.request_id") or request_ids.new()
-        self.caller = Caller(context=authentication.context_of(None, self.request_id, ""), services=services)
+        self.caller = Caller(
+            context=authentication.context_of(None, self.request_id, ""), services=services, aws=Requester(environ)
+        )
         self._began, self._is_traced = time.monotonic(), False
         log.request.set({"request_id": self.request_id})
 
@@ -64,10 +67,12 @@ class Message:
     def query(self) -> list[tuple[str, str]]:
         return decode_form(self.environ.get("QUERY_STRING", ""))
 
-    def authenticated(self, identity: Identity) -> None:
+    def authenticated(self, identity: Identity, session: RoleSession | None = None) -> None:
         traceparent = propagation.received(self.environ.get("HTTP_TRACEPARENT"))
         context = authentication.context_of(identity, self.request_id, "", traceparent)
-        self.caller = Caller(context=context, services=self.services, identity=identity)
+        self.caller = Caller(
+            context=context, services=self.services, identity=identity, aws=Requester(self.environ, session)
+        )
         connections.of(self.environ).known = True
         ids = {"request_id": self.request_id, "project_id": context.project_id, "user_id": context.user_id}
         log.request.set(ids | {propagation.KEY: traceparent})

@@ -110,7 +110,7 @@ def verify_v4(message: Message, payload_hash: str) -> Signature:
     scope = f"{day}/{region}/{service}/aws4_request"
     digest = hashlib.sha256("\n".join(canonical).encode("latin-1", "replace")).hexdigest()
     text = "\n".join((V4, moment, scope, digest))
-    secret = _authenticate(message, access, given, lambda secret: [signatures.sign_v4(secret, scope, text)])
+    secret = authenticate(message, access, given, lambda secret: [signatures.sign_v4(secret, scope, text)])
     return Signature(given, secret, moment, scope, names)
 
 
@@ -129,7 +129,7 @@ def verify_query_v2(message: Message, parameters: dict[str, str]) -> None:
         raise AwsError("AuthorizationHeaderMalformed", "Sign the request with signature version 4 or 2.") from None
     host, query = message.headers.get("host", "").lower(), signatures.canonical_query(parameters, "Signature")
     text = "\n".join((message.method, host, _path(message), query))
-    _authenticate(message, access, given, lambda secret: [signatures.sign_v2(secret, text, digest)])
+    authenticate(message, access, given, lambda secret: [signatures.sign_v2(secret, text, digest)])
 
 
 def verify_s3_v2(message: Message, bucket_in_host: str) -> None:
@@ -152,7 +152,7 @@ def verify_s3_v2(message: Message, bucket_in_host: str) -> None:
     path = (f"/{bucket_in_host}" if bucket_in_host else "") + _path(message)
     paths = [path, f"{path}/"] if path.count("/") == 1 else [path]  # Clients differ on the slash after a bucket.
     texts = ["\n".join([*lines, one + suffix]) for one in paths]
-    _authenticate(message, access, given, lambda secret: [signatures.sign_v2(secret, one, "sha1") for one in texts])
+    authenticate(message, access, given, lambda secret: [signatures.sign_v2(secret, one, "sha1") for one in texts])
 
 
 def matches(given: str, expected: str) -> bool:
@@ -163,13 +163,14 @@ def mismatch() -> AwsError:
     return AwsError("SignatureDoesNotMatch", "The signature does not match the request. Check your secret key.", 403)
 
 
-def _authenticate(message: Message, access: str, given: str, sign: Callable[[str], list[str]]) -> str:
+def authenticate(message: Message, access: str, given: str, sign: Callable[[str], list[str]], token: str = "") -> str:
+    """Verify the signature `given`, and return the secret. `token` is a session token that came in the body."""
     signer = signers.find(message.services, access)
     if signer is None:
         raise AwsError("InvalidAccessKeyId", "The access key does not exist, or its user has no access.", 403)
     if not any(matches(given, expected) for expected in sign(signer.secret)):
         raise mismatch()
-    message.authenticated(signer.identity)
+    message.authenticated(signer.identity, signer.session)
     return signer.secret
 
 

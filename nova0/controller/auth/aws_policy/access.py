@@ -1,0 +1,85 @@
+"""Applies the policies of a role and of a bucket to a request."""
+
+from __future__ import annotations
+
+import time
+from typing import NamedTuple, Protocol
+
+from nova0.controller.auth.aws_policy import document
+from nova0.controller.auth.aws_policy.conditions import Keys
+from nova0.controller.auth.aws_policy.document import EVERYONE, Policy
+from nova0.controller.auth.aws_policy.requester import Requester, RoleSession, account_id, user_arn
+from nova0.controller.context import RequestContext
+from nova0.controller.formats.times import timestamp
+
+
+class Sender(Protocol):
+    context: RequestContext
+    aws: Requester
+
+
+class Decision(NamedTuple):
+    """`denied` is final. `granted` allows a request that the caller's roles in the project would not allow."""
+
+    denied: bool = False
+    granted: bool = False
+
+
+def decide(
+    caller: Sender,
+    action: str,
+    resource: str,
+    *,
+    project_id: str,
+    keys: Keys | None = None,
+    policy: Policy | None = None,
+) -> Decision:
+    """Decide on an action for a resource that a project owns. `policy` is the resource's own policy, if it has one."""
+    context, session = caller.context, caller.aws.session
+    if session is None and policy is None:
+        return Decision()
+    moment = int(time.time())
+    known: dict[str, list[str]] = {}
+    common = {"aws:currenttime": timestamp(moment), "aws:epochtime": str(moment)}
+    for name, value in {
+        **common,
+        "aws:resourceaccount": account_id(project_id),
+        **caller.aws.keys(),
+        **(keys or {}),
+    }.items():
+        known.setdefault(name.lower(), []).extend([value] if isinstance(value, str) else value)
+
+    def of_resource(user: RequestContext, role: RoleSession | None) -> Decision:
+        names, own_keys = _principal(user, role)
+        applying = (
+            [one for one in policy.statements if one.applies(action, resource, {**known, **own_keys})] if policy else []
+        )
+        account = {account_id(user.project_id)} if user.project_id else set()
+        if any(not one.allows and one.principals & (names | account) for one in applying):
+            return Decision(denied=True)
+        # A grant to a whole account does not turn its readers into writers.
+        if ("reader" if action.startswith(("s3:Get", "s3:List")) else "member") in user.roles:
+            names |= account
+        return Decision(granted=any(one.allows and one.principals & names for one in applying))
+
+    if session is None:
+        return of_resource(context, None)
+    role_keys: Keys = {**known, **_principal(context, session)[1]}
+    statements = (one for text in session.policies for one in document.parse(text).statements)
+    is_allowed = {one.allows for one in statements if one.applies(action, resource, role_keys)} == {True}
+    decisions = [of_resource(context, session), *(of_resource(user, None) for user in session.sponsors)]
+    return Decision(denied=project_id != context.project_id or not is_allowed or any(one.denied for one in decisions))
+
+
+def _principal(user: RequestContext, role: RoleSession | None) -> tuple[set[str], dict[str, str]]:
+    """Return the names by which a Principal element selects a caller, and the caller's condition keys."""
+    if not user.project_id:
+        keys = {"aws:principaltype": "Anonymous", "aws:principalaccount": "anonymous", "aws:userid": "anonymous"}
+        return {EVERYONE}, keys
+    keys = {"aws:principalaccount": account_id(user.project_id)}
+    keys |= dict.fromkeys(("aws:principalisawsservice", "aws:viaawsservice"), "false")
+    if role:
+        keys |= {"aws:principaltype": "AssumedRole", "aws:principalarn": role.role_arn, "aws:userid": role.user_id}
+        return {EVERYONE, role.role_arn, role.arn}, keys
+    keys |= {"aws:principaltype": "User", "aws:principalarn": user_arn(user), "aws:userid": user.user_id}
+    return {EVERYONE, user_arn(user)}, keys | {"aws:username": user.user_name}
