@@ -23,6 +23,7 @@ from nova0.objects.fields import (
 )
 from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef
+from nova0.objects.instance_profile import MetadataOptions
 from nova0.objects.network.topology import Port
 from nova0.objects.share import MAX_SHARES, Share
 from nova0.objects.volume import AttachedVolume
@@ -155,6 +156,7 @@ class GuestSpec(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     machine_type: Word = ""  # with its version, as it first booted: pc-i440fx-7.2
     devices: GuestDevices = GuestDevices()
     shares: Annotated[tuple[Share, ...], msgspec.Meta(max_length=MAX_SHARES)] = ()
+    metadata_options: MetadataOptions = MetadataOptions()
 
     @property
     def boot_devices(self) -> GuestDevices:

@@ -17,6 +17,7 @@ from typing import Any
 from nova0.objects import numa
 from nova0.objects.devices import device_path
 from nova0.objects.instance import Instance
+from nova0.objects.instance_profile import ENDPOINT_URL
 from nova0.objects.network.topology import FixedIpv4, FixedIpv6, Port
 
 MOST_VCPUS = 4096  # more than a hypervisor gives a guest
@@ -48,6 +49,16 @@ EC2_VERSIONS = (
     "2009-04-04",
     LATEST,
 )
+# cloud-init runs a boot hook before it creates users and before any user data. An existing file is kept.
+_AWS_CONFIG = r"""#cloud-boothook
+#!/bin/sh
+for home in /root /etc/skel /home/*; do
+  [ -d "$home" ] && [ ! -e "$home/.aws/config" ] && cd "$home" || continue
+  printf '[default]\nregion = {region}\nendpoint_url = {url}\n' |
+    su -s /bin/sh -c 'mkdir -p .aws && cat > .aws/config' "$(stat -c %U .)"
+done
+exit 0
+"""
 
 
 def tree(instance: Instance, random_seed: bytes | None = None, vendor_data: Any = None) -> dict[str, bytes]:
@@ -61,6 +72,9 @@ def tree(instance: Instance, random_seed: bytes | None = None, vendor_data: Any 
             files[f"{version}/meta-data/{path}"] = value.encode()
         if user_data is not None:
             files[f"{version}/user-data"] = user_data
+    if region := instance.metadata_options.region:
+        files[f"{LATEST}/meta-data/placement/region"] = region.encode()
+        files[f"{LATEST}/dynamic/instance-identity/document"] = _json(_identity_document(instance))
     return files
 
 
@@ -68,6 +82,9 @@ def openstack_tree(instance: Instance, random_seed: bytes | None = None, vendor_
     """The part of `tree` below openstack/."""
     files = {f"openstack/content/{n:04}": _decoded(text) for n, text in enumerate(instance.files.values())}
     user_data = _user_data(instance)
+    second = {} if vendor_data is None else {"static": vendor_data}
+    if (options := instance.metadata_options).has_profile:
+        second["cloud-init"] = _AWS_CONFIG.format(region=options.region, url=ENDPOINT_URL)
     for version in OPENSTACK_VERSIONS:
         root = f"openstack/{version}"
         files[f"{root}/meta_data.json"] = _json(openstack_meta_data(instance, version, random_seed))
@@ -78,7 +95,7 @@ def openstack_tree(instance: Instance, random_seed: bytes | None = None, vendor_
         if version >= "2015-10-15":
             files[f"{root}/network_data.json"] = _json(network_data(instance))
         if version >= "2016-10-06":
-            files[f"{root}/vendor_data2.json"] = _json({} if vendor_data is None else {"static": vendor_data})
+            files[f"{root}/vendor_data2.json"] = _json(second)
     return files
 
 
@@ -217,6 +234,21 @@ def listing(instance: Instance, files: Mapping[str, bytes], path: str) -> bytes 
         return f"0={instance.keypair.name}".encode()
     names = {first + ("/" if slash else "") for first, slash, _ in (name.partition("/") for name in below)}
     return "\n".join(sorted(names)).encode()
+
+
+def _identity_document(instance: Instance) -> dict[str, str]:
+    """Return the document from which several AWS SDKs read the region. It is not signed."""
+    data, options = ec2_meta_data(instance, LATEST), instance.metadata_options
+    return {
+        "accountId": options.account_id,
+        "availabilityZone": instance.availability_zone,
+        "imageId": data["ami-id"],
+        "instanceId": data["instance-id"],
+        "instanceType": data["instance-type"],
+        "privateIp": data["local-ipv4"],
+        "region": options.region,
+        "version": "2017-09-30",
+    }
 
 
 def _network(index: int, port: Port, address: FixedIpv4 | FixedIpv6) -> dict[str, Any]:

@@ -14,12 +14,14 @@ from nova0.agents.capture import CaptureAgent
 from nova0.agents.conductor import ConductorAgent
 from nova0.agents.health import HealthAgent
 from nova0.agents.images import ImagesAgent
+from nova0.agents.instance_profiles import InstanceProfilesAgent
 from nova0.agents.recovery import RecoveryAgent
 from nova0.agents.redundancy import RedundancyAgent
 from nova0.config import CONF
 from nova0.controller import assembly
 from nova0.controller.api import application
 from nova0.controller.api.application import WsgiApp
+from nova0.controller.api.guest_requests import GuestRequests
 from nova0.controller.api.http import server
 from nova0.controller.assembly import Controller
 from nova0.controller.compute.flavors import seed_flavors
@@ -83,6 +85,7 @@ class ControllerProcess:
         self._standby = Sender(self.store, self.node, state_dir, inheritance) if self.witness.in_file else None
         self.node.serve(ConductorAgent(self.controller))
         self.node.serve(ImagesAgent(self.controller))
+        self.node.serve(InstanceProfilesAgent(self.controller, GuestRequests(self.controller.services).serve))
         self.node.serve_locally(RecoveryAgent(self.controller.context))
         self.node.serve_locally(HealthAgent(self.controller.services))
         self.node.this.counts.more_families = partial(issues.families, self.controller.services)

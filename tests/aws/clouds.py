@@ -1,8 +1,11 @@
 """A simulated cloud for AWS clients. Every client gets an explicit loopback endpoint and explicit credentials."""
 
+import json
 import os
+import re
 import uuid
 from contextlib import contextmanager
+from functools import cached_property
 
 import boto3
 import pytest
@@ -23,6 +26,11 @@ ISOLATED = {
 }
 
 
+def _require_loopback(request, **_):
+    """Stop a request before it is sent elsewhere, because the endpoint rules of some services ignore endpoint_url."""
+    assert re.match(r"https?://(127\.0\.0\.1|([\w.-]+\.)?localhost):", request.url), request.url
+
+
 class Account:
     """A user of one project, with clients for both kinds of API."""
 
@@ -31,7 +39,7 @@ class Account:
         self.ec2, self.s3 = self.client("ec2"), self.client("s3")
 
     def client(self, service, secret_key=None, **config):
-        return boto3.client(
+        client = boto3.client(
             service,
             endpoint_url=self.url,
             region_name="us-east-1",
@@ -39,6 +47,20 @@ class Account:
             aws_secret_access_key=secret_key or self.secret_key,
             config=Config(retries={"total_max_attempts": 1}, **config),
         )
+        client.meta.events.register("before-send", _require_loopback)
+        return client
+
+    @cached_property
+    def iam(self):
+        return self.client("iam")
+
+    def profile(self, *statements):
+        """Create a role with the inline policy `main` and a profile of the same name, and return that name."""
+        self.iam.create_role(RoleName=(name := uuid.uuid4().hex), AssumeRolePolicyDocument=TRUST)
+        self.iam.put_role_policy(RoleName=name, PolicyName="main", PolicyDocument=policy(*statements))
+        self.iam.create_instance_profile(InstanceProfileName=name)
+        self.iam.add_role_to_instance_profile(InstanceProfileName=name, RoleName=name)
+        return name
 
     def bucket(self, **more):
         self.s3.create_bucket(Bucket=(name := f"b-{uuid.uuid4().hex}"), **more)
@@ -115,6 +137,14 @@ def running(folder, **options):
             ]
         finally:
             cloud.machine.remove()
+
+
+def policy(*statements):
+    """Return a policy document. A statement allows by default."""
+    return json.dumps({"Version": "2012-10-17", "Statement": [{"Effect": "Allow"} | one for one in statements]})
+
+
+TRUST = policy({"Action": "sts:AssumeRole", "Principal": {"Service": "ec2.amazonaws.com"}})
 
 
 def error_of(call, **parameters):

@@ -19,6 +19,7 @@ def describe_everything(ec2):
     """Call each reading action that needs no parameter."""
     model = ec2.meta.service_model
     names = [name for name, action in ACTIONS.items() if action.is_read and set(action.required) <= {"query"}]
+    names.remove("DescribeLaunchTemplateVersions")  # It needs either a template or a version.
     assert len(names) > 15 and set(names) <= set(model.operation_names)
     return {name: getattr(ec2, xform_name(name))() for name in names}
 

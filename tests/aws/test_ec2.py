@@ -184,8 +184,8 @@ def test_bad_requests_get_the_codes_of_aws(cloud, account):
     assert error_of(account.ec2.describe_volumes, VolumeIds=["vol-00000000000000000"]) == "InvalidVolume.NotFound"
     assert error_of(account.ec2.describe_nat_gateways) == "InvalidAction"
     assert error_of(account.run, InstanceType="p5.48xlarge") == "InvalidParameterValue"
-    with pytest.raises(Exception, match=r"UnsupportedOperation.*IamInstanceProfile"):
-        account.run(IamInstanceProfile={"Name": "web"})
+    with pytest.raises(Exception, match=r"UnsupportedOperation.*EnclaveOptions"):
+        account.run(EnclaveOptions={"Enabled": True})
     past = datetime.datetime.now(datetime.UTC).replace(tzinfo=None) - datetime.timedelta(hours=1)
     with mock.patch("botocore.auth.get_current_datetime", return_value=past):
         assert error_of(account.ec2.describe_vpcs) == "RequestExpired"

@@ -12,6 +12,7 @@ old one by a mark that they carry (`token_series`), not by the time they were is
 from __future__ import annotations
 
 import hashlib
+import hmac
 import os
 import time
 from collections import OrderedDict
@@ -121,7 +122,8 @@ class Tokens:
 
     def __init__(self, store: Store, state_dir: Path, generation: mmap | None = None) -> None:
         self._store = store
-        self._fernet = Fernet(read_key(state_dir))
+        self._key = read_key(state_dir)
+        self._fernet = Fernet(self._key)
         self._known: OrderedDict[str, tuple[float, bytes, Identity]] = OrderedDict()
         self._loaded: OrderedDict[str, tuple[float, bytes, Any]] = OrderedDict()
         self._generation = bytearray(GENERATION_BYTES) if generation is None else generation
@@ -133,6 +135,10 @@ class Tokens:
 
     def sealed(self, statement: Claims | Receipt) -> str:
         return self._fernet.encrypt(msgspec.msgpack.encode(statement)).decode().rstrip("=")
+
+    def derive(self, purpose: str) -> bytes:
+        """Return 64 secret bytes that depend only on the token key and on `purpose`."""
+        return hmac.digest(self._key, purpose.encode(errors="replace"), "sha512")
 
     def receipt(self, text: str) -> Receipt:
         """Raises TokenInvalid."""

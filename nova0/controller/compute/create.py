@@ -37,6 +37,7 @@ from nova0.objects.devices import device_path
 from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Cdrom, Keypair, RootVolume
+from nova0.objects.instance_profile import MetadataOptions
 from nova0.objects.server_spec import ServerSpec
 from nova0.objects.states import TaskState, VmState
 
@@ -93,6 +94,7 @@ class Wanted:
     flavor_name: str | None = None  # The server and its metadata show this name instead of the flavor's own.
     deletion_protected: bool = False
     delete_on_shutdown: bool = False
+    metadata_options: MetadataOptions = field(default_factory=MetadataOptions)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -133,6 +135,7 @@ def boot(context: RequestContext, wanted: Wanted, route: CellRoute | None = None
             flavor=msgspec.structs.replace(flavor, name=wanted.flavor_name) if wanted.flavor_name else flavor,
             deletion_protected=wanted.deletion_protected,
             delete_on_shutdown=wanted.delete_on_shutdown,
+            metadata_options=wanted.metadata_options,
             devices=hardware,
             cpu_layout=cpu_layout.requested(flavor, origin.properties),
             root_device_name=device_path("vda", hardware.disk_bus),

@@ -7,10 +7,11 @@ from dataclasses import replace
 
 import msgspec
 
+from nova0.controller.auth.aws_policy import access
 from nova0.controller.caller import Caller
 from nova0.controller.ec2 import kinds, policy, transaction
 from nova0.controller.ec2.account import Account, Item, derived_id, invalid
-from nova0.controller.ec2.actions import vpcs
+from nova0.controller.ec2.actions import launch_templates, vpcs
 from nova0.controller.ec2.registry import ACTIONS, Action
 from nova0.controller.errors import ApiError, AwsError
 from nova0.system import plugins
@@ -59,12 +60,16 @@ def execute(caller: Caller, region: str, action: Action, parameters: Item) -> It
     """Run an action in one transaction. A dry run does all of its work and then rolls back."""
     needs = policy.CALLS.get(action.call, "member")
     authorized = caller.authorized(action.call, needs)
+    _apply_role(caller, action, parameters)
     # An account is one project, also for an administrator. Only publishing an image needs that role.
     if authorized.context.is_admin and action.name != "ModifyImageAttribute":
         authorized = replace(
             authorized, context=replace(authorized.context, roles=authorized.context.roles - {"admin"})
         )
-    arguments = action.arguments(parameters)
+    if action.name == "RunInstances" and parameters.get("LaunchTemplate"):
+        action, arguments = replace(action, function=launch_templates.launch), {"parameters": parameters}
+    else:
+        arguments = action.arguments(parameters)
     if action.prepare:
         arguments = offload(action.prepare, arguments)
 
@@ -110,6 +115,17 @@ def translate(error: ApiError) -> AwsError:
             else AwsError("Unavailable", error.message, 503)
         )
     return invalid(error.message)
+
+
+def _apply_role(caller: Caller, action: Action, parameters: Item) -> None:
+    """Raise ApiError if the caller is an instance that may not perform the action."""
+    access.require(caller, f"ec2:{action.name}")
+    if parameters.get("TagSpecifications"):
+        access.require(caller, "ec2:CreateTags")
+    if caller.aws.session and "KeyPair" in action.name:
+        raise ApiError(
+            403, "The keys of an instance cannot manage key pairs, which belong to users and not to projects."
+        )
 
 
 def _create_default_vpc(account: Account) -> None:

@@ -129,6 +129,7 @@ def _owned(prefix: str, name: str, not_found: str, table: type[T], condition: st
 _IMAGE_HASHES = Kind("", "", "", _image_hashes)
 IMAGE = Kind("ami", "image", "InvalidAMIID.NotFound", _images, _image)
 INSTANCE = Kind("i", "instance", "InvalidInstanceID.NotFound", _instances, _instance)
+TEMPLATE = Kind("lt", "launch-template", "InvalidLaunchTemplateId.NotFound", lambda one: one.records("lt"))
 KEY_PAIR = Kind("key", "key-pair", "InvalidKeyPair.NotFound", _key_pairs)
 SUBNET: Kind[SubnetRow] = Kind("subnet", "subnet", "InvalidSubnetID.NotFound", _subnets)
 VPC = Kind("vpc", "vpc", "InvalidVpcID.NotFound", _vpcs)
@@ -152,4 +153,4 @@ INTERFACE = _owned(
 )
 _ALL: list[Kind[Any]] = [IMAGE, INSTANCE, KEY_PAIR, SUBNET, VPC, ROUTE_TABLE, NETWORK_ACL, GATEWAY, DHCP_OPTIONS]
 _ALL += [GROUP, RULE, VOLUME, SNAPSHOT, ADDRESS, INTERFACE]
-BY_PREFIX = {kind.prefix: kind for kind in _ALL} | {"aki": IMAGE, "ari": IMAGE}
+BY_PREFIX: dict[str, Kind[Any]] = {kind.prefix: kind for kind in _ALL} | {"aki": IMAGE, "ari": IMAGE, "lt": TEMPLATE}

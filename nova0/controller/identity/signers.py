@@ -13,6 +13,8 @@ from nova0.controller.db.identity_tables import CredentialRow, UserRow
 from nova0.controller.identity import credentials, login
 from nova0.controller.services import Services
 
+TEMPORARY_PREFIX = "ASIA"  # The access keys of instances begin with this.
+
 
 class Signer(NamedTuple):
     secret: str

@@ -63,7 +63,8 @@ def begin_server(
         server_rows.unplace(row)
         obstacles = {one: shares.obstacle(one, uuid) for one in row.spec.shares}
         usable = tuple(one for one, why in obstacles.items() if not why)
-        spec = replace(row.spec, **saved.instance.for_host() | {"rescue": None, "shares": usable}, shelved=False)
+        current = {"rescue": None, "shares": usable, "metadata_options": row.spec.metadata_options}
+        spec = replace(row.spec, **saved.instance.for_host() | current, shelved=False)
         generation = max(row.generation, saved.instance.generation) + GENERATION_LEAP
         set_instance(
             uuid, **spec_columns(spec), generation=generation, vm_state=VmState.ERROR, task_state=TaskState.SPAWNING

@@ -29,6 +29,7 @@ from nova0.host.guests.networks import Networks, fetch_routers, fetch_views
 from nova0.host.guests.records import Records
 from nova0.host.image.cache import ImageCache, configured_directory
 from nova0.host.metadata import vendor_data
+from nova0.host.metadata.profiles import Profiles
 from nova0.host.metadata.server import MetadataServer
 from nova0.host.network.compat import metadata_port
 from nova0.host.network.network_driver import NetworkDriver
@@ -317,6 +318,7 @@ class ComputeHost:
             self.host, lambda network, address: self.guests.instance_at(network, address), metadata_port()
         )
         server.keep_password = lambda uuid, encrypted: keep_posted_password(self.guests, uuid, encrypted)
+        server.profiles = Profiles(self.bus)
         return server
 
     def _members(self) -> frozenset[str]:

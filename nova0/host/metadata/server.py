@@ -10,16 +10,20 @@ import logging
 import os
 import re
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import Any, Protocol
 
 from gevent import pywsgi, socket
 from gevent.pool import Pool
 
 from nova0.host.metadata import vendor_data
-from nova0.host.metadata.tokens import Tokens
+from nova0.host.metadata.profiles import DIRECTORY as IAM
+from nova0.host.metadata.profiles import Profiles
+from nova0.host.metadata.tokens import SOCKET, Tokens
 from nova0.mesh.errors import MeshError
 from nova0.objects import metadata
 from nova0.objects.instance import Instance
+from nova0.objects.instance_profile import is_signed
 from nova0.rpcapi.conductor import MOST_PASSWORD
 
 LOG = logging.getLogger(__name__)
@@ -45,6 +49,7 @@ class MetadataServer:
     def __init__(self, host: str, lookup: Lookup, port: int = 80, address: str = "169.254.169.254") -> None:
         self.host, self._lookup, self._port, self._address = host, lookup, port, address
         self.keep_password: Callable[[str, str], bool] = lambda uuid, encrypted: False  # set by who can keep one
+        self.profiles: Profiles | None = None
         self._tokens = Tokens()
         self._listeners: dict[str, _Server] = {}
         self.refused: dict[str, str] = {}  # network -> why it can't be listened for
@@ -76,7 +81,8 @@ class MetadataServer:
             log=None,
             error_log=LOG,
         )
-        server.place = identity
+        server.place, server.profiles = identity, self.profiles
+        server.instance_at = lambda address: self._instance_at(network_id, address)
         server.start()
         self._listeners[network_id] = server
         return self._address, listener.getsockname()[1]
@@ -108,16 +114,19 @@ class MetadataServer:
             raise
         return listener
 
+    def _instance_at(self, network_id: str, address: str) -> Instance | None:
+        return self._lookup(network_id, address.removeprefix("::ffff:").partition("%")[0])
+
     def _application(self, network_id: str) -> Callable[..., Iterable[bytes]]:
         def application(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
-            instance = self._lookup(network_id, environ["REMOTE_ADDR"].removeprefix("::ffff:").partition("%")[0])
+            instance = self._instance_at(network_id, environ["REMOTE_ADDR"])
             more: list[tuple[str, str]] = []
-            if instance and (intercepted := self._tokens.intercept(instance.uuid, environ)):
+            if instance and (intercepted := self._tokens.intercept(instance, environ)):
                 (status, body, more), kind = intercepted, "text/plain"
             elif instance and environ["REQUEST_METHOD"] == "POST" and environ["PATH_INFO"].strip("/") in PASSWORD:
                 status, kind, body = self._posted(instance, environ["wsgi.input"].read(MOST_PASSWORD + 1))
             else:
-                status, kind, body = answer(instance, environ["REQUEST_METHOD"], environ["PATH_INFO"])
+                status, kind, body = answer(instance, environ["REQUEST_METHOD"], environ["PATH_INFO"], self.profiles)
             headers = [("Content-Type", kind), ("Content-Length", str(len(body))), *more]
             if status.startswith("405"):
                 headers.append(("Allow", "GET, HEAD"))
@@ -138,7 +147,9 @@ class MetadataServer:
         return "200 OK", "text/plain", b""
 
 
-def answer(instance: Instance | None, method: str, path: str) -> tuple[str, str, bytes]:
+def answer(
+    instance: Instance | None, method: str, path: str, profiles: Profiles | None = None
+) -> tuple[str, str, bytes]:
     """Status, content type and body for one request of `instance` (None: nobody we know)."""
     path = "/".join(part for part in path.split("/") if part)
     if instance is None:
@@ -148,6 +159,12 @@ def answer(instance: Instance | None, method: str, path: str) -> tuple[str, str,
     if path in PASSWORD:
         return "200 OK", "text/plain", instance.encrypted_password.encode()
     files = metadata.tree(instance, os.urandom(SEED_BYTES), vendor_data.configured())
+    if profiles and instance.metadata_options.has_profile and (path.startswith(IAM) or f"{path}/iam" == IAM):
+        try:
+            files |= profiles.files(instance)
+        except MeshError:
+            if path.startswith(IAM):
+                return "503 Service Unavailable", "text/plain", b"the controller is busy or unreachable\n"
     if path in files:
         return "200 OK", _kind(path), files[path]
     listed = metadata.listing(instance, files, path)
@@ -164,6 +181,21 @@ def _kind(path: str) -> str:
 
 class _Handler(pywsgi.WSGIHandler):
     """What a guest does not finish, or says wrong, is no fault of ours: it fills no log."""
+
+    def get_environ(self) -> Any:
+        return super().get_environ() | {SOCKET: self.socket}
+
+    def handle_one_response(self) -> None:
+        """Relay a signed request of a guest with an instance profile to the AWS APIs, and answer any other here."""
+        is_aws = is_signed(self.headers.get("Authorization", ""), self.environ["QUERY_STRING"])
+        instance = self.server.instance_at(self.client_address[0]) if is_aws and self.server.profiles else None
+        if instance is None or not instance.metadata_options.has_profile:
+            super().handle_one_response()
+            return
+        self.close_connection = True
+        lines = (self.requestline, *map(": ".join, self.headers.raw_items()), "", "")
+        with suppress(OSError):
+            self.server.profiles.forward(instance, "\r\n".join(lines).encode("latin-1"), self.rfile, self.socket)
 
     def log_request(self) -> None:
         LOG.debug("%s %s", self.client_address, self.requestline)
@@ -186,6 +218,8 @@ class _Handler(pywsgi.WSGIHandler):
 
 class _Server(pywsgi.WSGIServer):
     place = 0  # identity of the namespace it listens in
+    profiles: Profiles | None
+    instance_at: Callable[[str], Instance | None]
 
     def handle(self, sock: Any, address: Any) -> None:
         sock.settimeout(SLOW_S)

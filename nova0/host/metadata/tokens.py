@@ -1,16 +1,21 @@
-"""Session tokens of the EC2 metadata service (IMDSv2). They are optional, and end when the host process restarts."""
+"""Session tokens of the EC2 metadata service (IMDSv2). They end when the host process restarts."""
 
 from __future__ import annotations
 
 import hmac
 import re
 import secrets
+import socket
 import time
 from typing import Any
+
+from nova0.objects.instance import Instance
 
 PATH = "latest/api/token"
 TTL_HEADER = "X-aws-ec2-metadata-token-ttl-seconds"
 MAX_TTL_S = 21_600
+SOCKET = "nova0.socket"  # This key of the WSGI environment has the guest's connection.
+_FORWARDED = "HTTP_X_FORWARDED_FOR"
 Answer = tuple[str, bytes, list[tuple[str, str]]]  # The status, the body and the additional headers.
 
 
@@ -20,16 +25,28 @@ class Tokens:
     def __init__(self) -> None:
         self._key = secrets.token_bytes(32)
 
-    def intercept(self, server_id: str, environ: dict[str, Any]) -> Answer | None:
-        """Answer a request for a token or with an invalid one. Return None for every other request."""
-        if environ["PATH_INFO"].strip("/") == PATH and environ["REQUEST_METHOD"] == "PUT":
-            return self._issue(server_id, environ)
-        if (token := environ.get("HTTP_X_AWS_EC2_METADATA_TOKEN")) is None or self._is_valid(server_id, token):
+    def intercept(self, instance: Instance, environ: dict[str, Any]) -> Answer | None:
+        """Answer a request for a token, or one that the server's options forbid. Return None for any other request."""
+        options, path = instance.metadata_options, environ["PATH_INFO"].strip("/")
+        if not options.is_enabled:
+            return "403 Forbidden", b"the metadata service is disabled for this instance\n", []
+        if path == PATH and environ["REQUEST_METHOD"] == "PUT":
+            _limit_hops(environ[SOCKET], options.hop_limit)
+            return self._issue(instance.uuid, environ)
+        if (token := environ.get("HTTP_X_AWS_EC2_METADATA_TOKEN")) is not None:
+            is_valid = self._is_valid(instance.uuid, token)
+            return None if is_valid else ("401 Unauthorized", b"the token is invalid or has expired\n", [])
+        if not options.requires_token:
             return None
-        return "401 Unauthorized", b"the token is invalid or has expired\n", []
+        # cloud-init sends no token to OpenStack. Its header, like a token, cannot come from a forged URL.
+        is_cloud_init = environ.get("HTTP_USER_AGENT", "").startswith("Cloud-Init/") and _FORWARDED not in environ
+        if is_cloud_init and not instance.config_drive and "security-credentials" not in path:
+            _limit_hops(environ[SOCKET], options.hop_limit)
+            return None
+        return "401 Unauthorized", b"this instance requires a token (IMDSv2)\n", []
 
     def _issue(self, server_id: str, environ: dict[str, Any]) -> Answer:
-        if "HTTP_X_FORWARDED_FOR" in environ:  # An open proxy in the guest must not obtain a token for its client.
+        if _FORWARDED in environ:  # An open proxy in the guest must not obtain a token for its client.
             return "403 Forbidden", b"a forwarded request cannot get a token\n", []
         ttl = environ.get("HTTP_X_AWS_EC2_METADATA_TOKEN_TTL_SECONDS", "")
         if not re.fullmatch("[0-9]{1,5}", ttl) or not 1 <= int(ttl) <= MAX_TTL_S:
@@ -44,3 +61,10 @@ class Tokens:
 
     def _token(self, server_id: str, expires_ms: int) -> str:
         return f"{expires_ms}.{hmac.digest(self._key, f'{server_id} {expires_ms}'.encode(), 'sha256').hex()}"
+
+
+def _limit_hops(connection: socket.socket, hops: int) -> None:
+    """Keep the response from passing routers in the guest, such as the bridge of its containers."""
+    connection.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, hops)
+    if connection.family == socket.AF_INET6:
+        connection.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_UNICAST_HOPS, hops)

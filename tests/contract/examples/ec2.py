@@ -1,4 +1,5 @@
 from nova0.controller.ec2 import kinds
+from tests.contract.example import unique
 
 
 def tag(tenant):
@@ -8,4 +9,9 @@ def tag(tenant):
     return lambda: tenant.aws.ec2.describe_tags()["Tags"]
 
 
-SETTINGS = {"EC2 tag": tag}
+def template(tenant):
+    tenant.aws.ec2.create_launch_template(LaunchTemplateName=unique(), LaunchTemplateData={"KeyName": "admin"})
+    return lambda: tenant.aws.ec2.describe_launch_template_versions(Versions=["$Latest"])["LaunchTemplateVersions"]
+
+
+SETTINGS = {"EC2 tag": tag, "launch template": template}

@@ -17,6 +17,7 @@ from nova0.controller.db.compute_tables import UNREADABLE, InstanceRow, spec_col
 from nova0.controller.db.identity_tables import CredentialRow, MembershipRow, ProjectRow, TrustRow, UserRow
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.network_tables import RbacPolicyRow
+from nova0.controller.iam.tables import EntityRow
 from nova0.controller.network.wireguard.tables import VpnClientRow, VpnRow
 from nova0.controller.recovery import adoption
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
@@ -199,3 +200,17 @@ def test_every_column_of_a_server_or_volume_has_a_source_when_it_is_adopted():
         assert sorted([*names, *FROM_THE_HOST[table].split(), *NOT_ADOPTED[table].split()]) == sorted(
             table._meta.fields
         )
+
+
+def test_iam_keeps_its_later_state(files):
+    backup, replaced = files
+    for file, rows in ((backup, {"narrowed": "all", "deleted": "all"}), (replaced, {"narrowed": "one", "new": "deny"})):
+        with opened(file):
+            for name, text in rows.items():
+                EntityRow.create(id=name, project_id="p", kind="policy", folded=name, name=name, data={"text": text})
+    assert set(carry_over(backup, replaced).revoked) == {
+        "IAM policy narrowed keeps its later settings",
+        "IAM policy deleted stays deleted",
+    }
+    with opened(backup):
+        assert {row.id: row.data["text"] for row in EntityRow.select()} == {"narrowed": "one", "new": "deny"}

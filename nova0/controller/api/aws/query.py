@@ -1,26 +1,30 @@
-"""The Query API of EC2, and the actions of STS and IAM that clients call to identify their account."""
+"""The Query APIs of EC2, IAM and STS."""
 
 from __future__ import annotations
 
 import hashlib
+import re
 from collections.abc import Callable, Iterable
 from typing import Any
 
 from nova0.config import CONF
-from nova0.controller.api.aws import shapes, signing
+from nova0.controller.api.aws import other_services, shapes, signing, ssm
 from nova0.controller.api.aws.message import XML_DECLARATION, Message, Response, decode_form, escape, printable
 from nova0.controller.api.http import bodies
-from nova0.controller.context import RequestContext
+from nova0.controller.auth.aws_policy.requester import account_id, user_arn
+from nova0.controller.caller import Caller
 from nova0.controller.ec2 import execution
 from nova0.controller.errors import ApiError, AwsError
-from nova0.controller.identity.signers import account_id
+from nova0.controller.iam import registry as iam
 from nova0.controller.services import Services
+from nova0.system import plugins
 
 NAMESPACES = {
     "ec2": "http://ec2.amazonaws.com/doc/2016-11-15/",
     "sts": "https://sts.amazonaws.com/doc/2011-06-15/",
     "iam": "https://iam.amazonaws.com/doc/2010-05-08/",
 }
+_SCOPE = re.compile(r"(?:/|%2F)([A-Za-z0-9_.-]{1,64})(?:/|%2F)aws4_request")
 _COMMON = [
     "Action",
     "Version",
@@ -30,6 +34,7 @@ _COMMON = [
     "SignatureVersion",
     "Timestamp",
     "Expires",
+    "SecurityToken",
 ]
 _AUTHENTICATION = {  # These are the codes of EC2 for the errors of `signing`.
     "AuthorizationHeaderMalformed": ("IncompleteSignature", 400),
@@ -40,15 +45,20 @@ _AUTHENTICATION = {  # These are the codes of EC2 for the errors of `signing`.
 }
 
 
-def _caller_identity(context: RequestContext) -> dict[str, Any]:
-    account = account_id(context.project_id)
-    return {"UserId": context.user_id, "Account": account, "Arn": f"arn:aws:iam::{account}:user/{context.user_name}"}
+def _caller_identity(caller: Caller) -> dict[str, Any]:
+    context, session = caller.context, caller.aws.session
+    user_id, arn = (session.user_id, session.arn) if session else (context.user_id, user_arn(context))
+    return {"UserId": user_id, "Account": account_id(context.project_id), "Arn": arn}
 
 
-IDENTITY_ACTIONS: dict[str, tuple[str, Callable[[RequestContext], dict[str, Any]]]] = {
+IDENTITY_ACTIONS: dict[str, tuple[str, Callable[[Caller], dict[str, Any]]]] = {  # These need no role.
     "GetCallerIdentity": ("sts", _caller_identity),
-    "ListAccountAliases": ("iam", lambda context: {"AccountAliases": [context.project_name], "IsTruncated": False}),
+    "ListAccountAliases": (
+        "iam",
+        lambda caller: {"AccountAliases": [caller.context.project_name], "IsTruncated": False},
+    ),
 }
+list(plugins.modules("nova0.controller.iam.actions"))
 
 
 def serve(services: Services, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
@@ -57,6 +67,8 @@ def serve(services: Services, environ: dict[str, Any], start_response: Callable[
 
 
 def _handle(message: Message) -> Response:
+    if _service(message) not in (*NAMESPACES, "ssm"):
+        raise other_services.unsupported(message, _service(message))
     length = bodies.declared_length(message.environ)
     if (length or 0) > bodies.PUBLIC_MOST_BYTES:
         raise AwsError("RequestEntityTooLarge", f"A request can have at most {bodies.PUBLIC_MOST_BYTES} bytes.", 413)
@@ -68,10 +80,12 @@ def _handle(message: Message) -> Response:
         _, region, service, _ = signing.verify_v4(message, hashlib.sha256(body).hexdigest()).scope.split("/")
     elif "Signature" in fields:
         signing.verify_query_v2(message, fields)
-        service = IDENTITY_ACTIONS[name][0] if name in IDENTITY_ACTIONS else "ec2"
+        service = _owner(name)
     else:
         raise AwsError("MissingAuthenticationToken", "The request must be signed.", 403)
-    if service != "ec2" and IDENTITY_ACTIONS.get(name, [None])[0] != service:
+    if service == "ssm":
+        return ssm.respond(message, region, body)
+    if service not in ("ec2", _owner(name)):
         raise AwsError("InvalidAction", f"nova0 does not support the action {name} of the service {service}.")
     if not name:
         raise AwsError("MissingAction", "The request must contain the parameter Action.")
@@ -84,15 +98,31 @@ def _handle(message: Message) -> Response:
         result = execution.execute(message.caller, region, action, shapes.parse(name, given))
         inner = f"<requestId>{request_id}</requestId>{shapes.render(name, result)}"
     else:
-        inner = f"<{name}Result>{shapes.render(name, IDENTITY_ACTIONS[name][1](message.caller.context))}</{name}Result>"
+        result = _identity_result(message, service, name, given)
+        inner = f"<{name}Result>{shapes.render(name, result) if result else ''}</{name}Result>"
         inner += f"<ResponseMetadata><RequestId>{request_id}</RequestId></ResponseMetadata>"
     return _document(message, f'<{name}Response xmlns="{NAMESPACES[service]}">{inner}</{name}Response>', 200)
 
 
+def _owner(name: str) -> str:
+    """Return the service that has an action."""
+    return IDENTITY_ACTIONS[name][0] if name in IDENTITY_ACTIONS else "iam" if name in iam.ACTIONS else "ec2"
+
+
+def _identity_result(message: Message, service: str, name: str, given: dict[str, str]) -> dict[str, Any]:
+    if service == "iam" and message.caller.aws.session:
+        raise ApiError(403, "The keys of an instance cannot use IAM.")
+    if name in IDENTITY_ACTIONS:
+        return IDENTITY_ACTIONS[name][1](message.caller)
+    if not iam.is_read(name):
+        message.trace(f"IAM {name}")
+    return iam.execute(message.caller, name, shapes.parse(name, given))
+
+
 def _service(message: Message) -> str:
     """Return the service that the request claims to be signed for, which determines the form of its errors."""
-    authorization = message.headers.get("authorization", "")
-    return next((name for name in NAMESPACES if f"/{name}/aws4_request" in authorization), "ec2")
+    scope = _SCOPE.search(message.headers.get("authorization", "") or message.environ.get("QUERY_STRING", ""))
+    return scope[1] if scope else "ec2"
 
 
 def _error(message: Message, error: ApiError) -> Response:
@@ -100,6 +130,10 @@ def _error(message: Message, error: ApiError) -> Response:
     code, status = _AUTHENTICATION.get(error.kind, (error.kind, error.code))
     if not is_ec2 and code == "AuthFailure":
         code, status = "InvalidClientTokenId" if error.kind == "InvalidAccessKeyId" else error.kind, 403
+    if not is_ec2 and code == "UnauthorizedOperation":
+        code = "AccessDenied"
+    if _service(message) not in NAMESPACES and not other_services.uses_xml(message, _service(message)):
+        return other_services.error_response(message, code, printable(error.message), status)
     details = f"<Code>{code}</Code><Message>{escape(printable(error.message))}</Message>"
     if is_ec2:
         text = (

@@ -44,6 +44,8 @@ def parse(action: str, fields: dict[str, str]) -> dict[str, Any]:
 
 def _parse(shape: Any, node: Any, path: str) -> Any:
     if isinstance(shape, list):
+        if isinstance(node, dict) and node.keys() == {"member"}:  # IAM writes Tags.member.1 where EC2 writes Tag.1.
+            node = node["member"]
         if isinstance(node, str):  # Some clients send an empty list as an empty value, or one item without an index.
             return [_parse(shape[1], node, path)] if node else []
         for index in node:
@@ -80,7 +82,7 @@ def _scalar(kind: str, text: str, path: str) -> Any:
         except ValueError:
             raise _invalid(path, "it must be base64") from None
     limit = MAX_LABEL if path.endswith(("Name", "Description", "Description.Value")) else MAX_TEXT
-    if path != "UserData" and (len(text) > limit or _CONTROL.search(text)):
+    if not path.endswith(("UserData", "PolicyDocument")) and (len(text) > limit or _CONTROL.search(text)):
         raise _invalid(path, f"it can have at most {limit} characters, and no control characters")
     return text
 

@@ -16,7 +16,8 @@ from typing import NamedTuple
 from urllib.parse import quote
 
 from nova0.controller.api.aws.message import Message
-from nova0.controller.errors import AwsError
+from nova0.controller.auth.aws_policy.requester import GUEST
+from nova0.controller.errors import ApiError, AwsError
 from nova0.controller.identity import signatures, signers
 from nova0.controller.numbers import whole
 
@@ -129,7 +130,8 @@ def verify_query_v2(message: Message, parameters: dict[str, str]) -> None:
         raise AwsError("AuthorizationHeaderMalformed", "Sign the request with signature version 4 or 2.") from None
     host, query = message.headers.get("host", "").lower(), signatures.canonical_query(parameters, "Signature")
     text = "\n".join((message.method, host, _path(message), query))
-    authenticate(message, access, given, lambda secret: [signatures.sign_v2(secret, text, digest)])
+    token = parameters.get("SecurityToken", "")
+    authenticate(message, access, given, lambda secret: [signatures.sign_v2(secret, text, digest)], token)
 
 
 def verify_s3_v2(message: Message, bucket_in_host: str) -> None:
@@ -166,12 +168,30 @@ def mismatch() -> AwsError:
 def authenticate(message: Message, access: str, given: str, sign: Callable[[str], list[str]], token: str = "") -> str:
     """Verify the signature `given`, and return the secret. `token` is a session token that came in the body."""
     signer = signers.find(message.services, access)
+    if signer is None and access.startswith(signers.TEMPORARY_PREFIX):
+        signer = _temporary_signer(message, access, token)
     if signer is None:
         raise AwsError("InvalidAccessKeyId", "The access key does not exist, or its user has no access.", 403)
     if not any(matches(given, expected) for expected in sign(signer.secret)):
         raise mismatch()
+    if message.environ.get(GUEST) not in (None, signer.session and signer.session.server_id):
+        raise ApiError(403, "The metadata address accepts only the keys of this instance's own profile.")
     message.authenticated(signer.identity, signer.session)
     return signer.secret
+
+
+def _temporary_signer(message: Message, access: str, token: str) -> signers.Signer:
+    from nova0.controller.iam import sessions  # A cloud without instance profiles never loads IAM.
+
+    given = message.headers | {name.lower(): value for name, value in message.query}
+    if signer := sessions.signer(message.services, access, token or given.get("x-amz-security-token", "")):
+        return signer
+    raise AwsError(
+        "InvalidAccessKeyId",
+        "The temporary keys lack their session token, have expired, or were revoked. They need their instance, its "
+        "role, and the users who created and attached the role.",
+        403,
+    )
 
 
 def _path(message: Message) -> str:

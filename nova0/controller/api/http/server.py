@@ -395,6 +395,16 @@ def serve_at(ports: list[Port], per_address: int, processes: int = 1) -> Handle:
     return Handle(servers)
 
 
+def serve_connection(app: Callable[..., Any], connection: socket.socket, client: str, access_log: AccessLog) -> None:
+    """Serve one connected socket until it ends, and close it. The log names the peer `client`."""
+    with connection:
+        server = _Server(connection, app, log=None, error_log=None)
+        server.connections, server.access_log = Connections(1, 1), access_log
+        address = _Address((client, 0))
+        address.connection = server.connections.admit(address, connection)
+        server.handle(connection, address)
+
+
 def _most() -> int:
     """Half of the descriptors this process may have: the other half is for hosts, streams and files."""
     may_have = resource.getrlimit(resource.RLIMIT_NOFILE)[1]

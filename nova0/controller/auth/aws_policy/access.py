@@ -10,6 +10,7 @@ from nova0.controller.auth.aws_policy.conditions import Keys
 from nova0.controller.auth.aws_policy.document import EVERYONE, Policy
 from nova0.controller.auth.aws_policy.requester import Requester, RoleSession, account_id, user_arn
 from nova0.controller.context import RequestContext
+from nova0.controller.errors import ApiError
 from nova0.controller.formats.times import timestamp
 
 
@@ -69,6 +70,14 @@ def decide(
     is_allowed = {one.allows for one in statements if one.applies(action, resource, role_keys)} == {True}
     decisions = [of_resource(context, session), *(of_resource(user, None) for user in session.sponsors)]
     return Decision(denied=project_id != context.project_id or not is_allowed or any(one.denied for one in decisions))
+
+
+def require(caller: Sender, action: str, resource: str = "*") -> None:
+    """Raise ApiError with status 403 if the caller is an instance whose role does not allow the action."""
+    if (session := caller.aws.session) and decide(
+        caller, action, resource, project_id=caller.context.project_id
+    ).denied:
+        raise ApiError(403, f"The policies of {session.role_arn} do not allow {action}.")
 
 
 def _principal(user: RequestContext, role: RoleSession | None) -> tuple[set[str], dict[str, str]]:

@@ -9,6 +9,7 @@ from typing import Any
 
 from nova0.controller.context import RequestContext
 
+GUEST = "nova0.guest"  # This key of the WSGI environment has the ID of the server whose host relayed the request.
 _HEADERS = {"aws:referer": "HTTP_REFERER", "aws:useragent": "HTTP_USER_AGENT"}
 
 
@@ -16,6 +17,7 @@ _HEADERS = {"aws:referer": "HTTP_REFERER", "aws:useragent": "HTTP_USER_AGENT"}
 class RoleSession:
     """The temporary keys of an instance. They never have more rights than any of `sponsors`."""
 
+    server_id: str
     arn: str
     role_arn: str
     user_id: str
@@ -33,6 +35,8 @@ class Requester:
     def keys(self) -> dict[str, str]:
         """Return the condition keys that describe the connection."""
         keys = {key: self.environ[name] for key, name in _HEADERS.items() if name in self.environ}
+        if GUEST in self.environ:  # The request has left the guest's host only through the encrypted mesh.
+            return keys | {"aws:securetransport": "true"}
         if address := self.environ.get("REMOTE_ADDR"):
             keys["aws:sourceip"] = address.removeprefix("::ffff:")
         return keys | {"aws:securetransport": str(self.environ.get("wsgi.url_scheme") == "https").lower()}

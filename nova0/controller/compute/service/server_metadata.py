@@ -4,10 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from msgspec import structs
+
 from nova0.controller.caller import Caller, service_call
-from nova0.controller.errors import NotFound
+from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.errors import Conflict, NotFound
 from nova0.controller.quota import check
-from nova0.controller.servers import instances, server_actions
+from nova0.controller.servers import instances, preconditions, server_actions
+from nova0.objects.instance_profile import MetadataOptions
+from nova0.objects.states import VmState
 
 
 @service_call("compute POST /servers/{id}/metadata", needs="member", resource="server")
@@ -28,6 +33,21 @@ def delete(caller: Caller, server_id: str, key: str) -> None:
         return {name: value for name, value in current.items() if name != key}
 
     _write(caller, server_id, without)
+
+
+@service_call("compute PUT /servers/{id}", needs="member", resource="server")
+def set_options(caller: Caller, server_id: str, options: MetadataOptions) -> None:
+    """Replace the settings of a server's metadata service."""
+
+    def transaction() -> None:
+        row = instances.get(server_id, caller.context)
+        preconditions.check("update", preconditions.UPDATE, row, caller.context)
+        if row.task_state or row.vm_state == VmState.BUILDING:  # The operation could give the host the old settings.
+            raise Conflict(f"Instance {server_id} is busy. Retry when it is running or stopped.")
+        InstanceRow.change({"uuid": server_id}, spec=structs.replace(row.spec, metadata_options=options))
+
+    caller.store.write(transaction)
+    caller.services.guests.update_metadata(server_id)
 
 
 def _write(caller: Caller, server_id: str, change: Callable[[dict[str, str]], dict[str, str]]) -> dict[str, str]:

@@ -14,7 +14,7 @@ from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import PortRow
 from nova0.controller.ec2 import instance_types, kinds, zones
 from nova0.controller.ec2.account import Account, Item, rows_in
-from nova0.controller.ec2.actions import images, interfaces, tags, volumes
+from nova0.controller.ec2.actions import images, instance_profiles, interfaces, metadata_options, tags, volumes
 from nova0.controller.ec2.filters import Query
 from nova0.controller.ec2.kinds import INSTANCE
 from nova0.controller.ec2.registry import action
@@ -27,8 +27,6 @@ from nova0.objects.states import PowerState, TaskState, VmState
 
 ACTION = "compute POST /servers/{id}/action"
 CONSOLE_BYTES = 64 << 10
-METADATA_OPTIONS = {"HttpEndpoint": "enabled", "HttpTokens": "optional", "HttpProtocolIpv6": "disabled"}
-METADATA_OPTIONS |= {"InstanceMetadataTags": "disabled"}
 _CODES = {"pending": 0, "running": 16, "shutting-down": 32, "terminated": 48, "stopping": 64, "stopped": 80}
 _TASKS: dict[str | None, str] = {
     **dict.fromkeys((TaskState.DELETING, TaskState.SOFT_DELETING), "shutting-down"),
@@ -231,7 +229,8 @@ def _describe(account: Account, id: str, row: InstanceRow, nics: list[Item], dis
         "Monitoring": {"State": "disabled"},
         "EbsOptimized": False,
         "CpuOptions": {"CoreCount": row.vcpus, "ThreadsPerCore": 1},
-        "MetadataOptions": METADATA_OPTIONS | {"State": "applied"},
+        "MetadataOptions": metadata_options.describe(spec.metadata_options),
+        "IamInstanceProfile": instance_profiles.shown(row),
         "RootDeviceType": "ebs",
         "RootDeviceName": images.ROOT_DEVICE,
         "BlockDeviceMappings": [

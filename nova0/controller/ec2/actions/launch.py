@@ -7,17 +7,19 @@ from collections.abc import Sequence
 from nova0.controller.compute import create
 from nova0.controller.compute.service import servers
 from nova0.controller.db.image_tables import ImageRow
-from nova0.controller.ec2 import instance_types, kinds, zones
+from nova0.controller.ec2 import image_parameters, instance_types, kinds, zones
 from nova0.controller.ec2.account import Account, Item, bad_combination, invalid
 from nova0.controller.ec2.actions import (
     images,
     instance_attributes,
+    instance_profiles,
     instances,
     key_pairs,
     launch_disks,
     launch_interfaces,
     tags,
 )
+from nova0.controller.ec2.actions import metadata_options as metadata_service
 from nova0.controller.ec2.kinds import INSTANCE, INTERFACE, SUBNET, VOLUME
 from nova0.controller.ec2.registry import action
 from nova0.controller.errors import AwsError, BadRequest
@@ -30,7 +32,8 @@ _MEMBERS = launch_interfaces.MEMBERS | {
     "BlockDeviceMappings": "DeviceName Ebs NoDevice",
     "BlockDeviceMappings.Ebs": "DeleteOnTermination Encrypted SnapshotId VolumeSize VolumeType",
 }
-_FIXED = {f"MetadataOptions.{name}": (value,) for name, value in instances.METADATA_OPTIONS.items()}
+_MEMBERS |= metadata_service.MEMBERS
+_FIXED = dict(metadata_service.FIXED)
 _FIXED |= {"Placement.Tenancy": ("default",), "CreditSpecification.CpuCredits": ("unlimited",)}
 _FIXED |= launch_interfaces.FIXED
 
@@ -45,6 +48,8 @@ def run_instances(
     key_name: str = "",
     user_data: str = "",
     placement: Item | None = None,
+    metadata_options: Item | None = None,
+    iam_instance_profile: Item | None = None,
     subnet_id: str = "",
     private_ip_address: str = "",
     security_group_ids: Sequence[str] = (),
@@ -80,6 +85,8 @@ def run_instances(
     flavor = instance_types.flavor_for(account, instance_type, images.root_gb(image))
     disks = launch_disks.merged(account, image, block_device_mappings)
     root_image, devices = _devices(image, disks)
+    profile = instance_profiles.requested(account, iam_instance_profile or {})
+    options = metadata_service.requested(account, metadata_options or {}, has_profile=profile is not None)
     wanted = create.Wanted(
         name=name[:200].strip() or "instance",
         flavor_id=flavor.flavor_id,
@@ -94,6 +101,8 @@ def run_instances(
         networks=[{"port": one.port.id} if one.port else {"uuid": one.subnet.network_id} for one in nics],
         security_groups=tuple(nics[0].groups),
         may_take_spare=False,
+        metadata_options=options,
+        config_drive=metadata_service.needs_config_drive(options, image),
         flavor_name=instance_type,
         deletion_protected=disable_api_termination,
         delete_on_shutdown=instance_attributes.terminates(instance_initiated_shutdown_behavior),
@@ -126,11 +135,15 @@ def run_instances(
             all_ports.append(launch_interfaces.configure(account, nic, port, is_only=len(nics) == 1))
             tags.add(account, INTERFACE.id_of(port.id), [] if nic.port else wanted_tags[INTERFACE])
         tags.add(account, id, wanted_tags[INSTANCE])
+        if profile:
+            instance_profiles.attach(account, row, profile)
     items = instances.describe(account, {kinds.instance_id(row): row for row in rows}, all_ports)
     return instances.reservation(account, rows[0].reservation_id, list(items.values()))
 
 
 def _image(account: Account, id: str) -> ImageRow:
+    if id.startswith("resolve:ssm:"):
+        return image_parameters.resolve(account, id.removeprefix("resolve:ssm:"))[1]
     if (row := account.get(kinds.IMAGE, id)).status != "active":
         raise AwsError("InvalidAMIID.Unavailable", f"The image '{id}' is not available.")
     return row

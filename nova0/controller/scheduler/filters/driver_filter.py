@@ -19,7 +19,7 @@ class DriverFilter(Filter):
     run_on_rebuild = True
 
     def key(self, request: Request) -> tuple[object, ...]:
-        return request.driver_needs, request.needs.kernel, request.shares
+        return request.driver_needs, request.needs.kernel, request.shares, request.metadata_options.has_profile
 
     def host_passes(self, host: HostView, request: Request) -> bool:
         return not self.lack(host, request)[1]
@@ -43,6 +43,8 @@ class DriverFilter(Filter):
             missing.append("a root disk on a volume")
         if driver.port_kind == EXTERNAL and "vxlan" in request.needs.kernel:
             missing.append("tenant networks (use a provider network)")
+        if driver.port_kind == EXTERNAL and request.metadata_options.has_profile:
+            missing.append("instance profiles, which need the metadata service")
         if driver.whole_nodes:
             missing += [what for name, what in _NOT_ON_NODES.items() if name in request.needs.kernel]
             missing += [] if needs.whole_node else [_OTHER_FLAVORS]

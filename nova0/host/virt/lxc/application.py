@@ -81,7 +81,9 @@ def configure(instance: Instance, process: oci.Process, setup: Setup, directory:
         ("mount.entry", "shm dev/shm tmpfs nosuid,nodev,mode=1777,create=dir"),
         *(
             ("environment", f"{name}={value}")
-            for name, value in ({"HOSTNAME": instance.hostname} | process.env).items()
+            for name, value in (
+                {"HOSTNAME": instance.hostname} | instance.metadata_options.environment() | process.env
+            ).items()
         ),
     ]
     return "".join(f'lxc.{name} = "{value}"\n' for name, value in settings)  # LXC removes only the outer quotes.

@@ -22,8 +22,16 @@ config_drive() {
   return 1
 }
 
-fetch() { # path, file: HTTP/1.0, because this busybox's wget does not survive
-  printf 'GET %s HTTP/1.0\r\nHost: 169.254.169.254\r\n\r\n' "$1" | nc -w 3 169.254.169.254 80 >/run/answer 2>/dev/null
+request() { # method, path, header: HTTP/1.0, because this busybox's wget does not survive
+  printf '%s %s HTTP/1.0\r\n%s\r\n\r\n' "$@" | nc -w 3 169.254.169.254 80 >/run/answer 2>/dev/null
+}
+
+fetch() { # path, file
+  request GET "$1" "Host: 169.254.169.254"
+  if head -n 1 /run/answer | grep -q ' 401 '; then # The instance requires IMDSv2.
+    request PUT /latest/api/token "X-aws-ec2-metadata-token-ttl-seconds: 60"
+    request GET "$1" "X-aws-ec2-metadata-token: $(tail -n 1 /run/answer)"
+  fi
   head -n 1 /run/answer | grep -q ' 200 ' && sed '1,/^\r*$/d' /run/answer >"$2"
 }
 

@@ -1,0 +1,1 @@
+"""The IAM roles and instance profiles that give instances temporary AWS keys."""
