@@ -35,7 +35,9 @@ from nova0.controller.network.wireguard import underlay, vpns
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.volume.scheduler import takeover
 from nova0.controller.volume.servers import exports
-from nova0.mesh.errors import BadArguments, MeshError, NotAllowed
+from nova0.mesh.errors import BadArguments, Busy, MeshError, NotAllowed
+from nova0.mesh.streams.stream import StreamHandler
+from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import every
 from nova0.objects.diagnostics import Nics
 from nova0.objects.errors import ControllerUnavailable, InstanceNotFound
@@ -51,6 +53,7 @@ from nova0.objects.host import (
     VpnView,
 )
 from nova0.objects.instance import Instance
+from nova0.objects.instance_profile import TemporaryKeys
 from nova0.objects.network.exposed import ExposedPorts
 from nova0.objects.network.routers import RouterViews
 from nova0.objects.network.topology import NetworkPiece, NetworkPieces
@@ -79,6 +82,8 @@ class ConductorAgent(ConductorAPI):
         self._comparing: set[str] = set()  # hosts
         self._shared = networks.Shared()
         self._started_at = time.monotonic()
+        # The process that has the APIs replaces this with GuestRequests.admit.
+        self.admit_aws_request: Callable[[InstanceRow], StreamHandler | None] = lambda server: None
 
     def may_start(self, uuid: str, generation: int) -> int:
         return start_permission.grant(self.store, self._host(), uuid, generation)
@@ -137,6 +142,18 @@ class ConductorAgent(ConductorAPI):
             return kept or encrypted
 
         return self.store.write(closure)
+
+    def instance_keys(self, uuid: str) -> TemporaryKeys | None:
+        from nova0.controller.iam import sessions  # A cloud without instance profiles never loads IAM.
+
+        host = self._host()
+        return self.store.read(lambda: sessions.issue(self.controller.services, _placed(uuid, host)))
+
+    def open_aws_request(self, uuid: str) -> Ticket:
+        server = self.store.read(partial(_placed, uuid, self._host()))
+        if (serve := self.admit_aws_request(server)) is None:
+            raise Busy("the controller cannot take another AWS request of a guest now")
+        return self.controller.bus.offer_stream("aws request", serve, expires_s=10)
 
     def report_bandwidth(self, uuid: str, nics: Nics) -> None:
         host = self._host()

@@ -14,7 +14,6 @@ from nova0.agents.capture import CaptureAgent
 from nova0.agents.conductor import ConductorAgent
 from nova0.agents.health import HealthAgent
 from nova0.agents.images import ImagesAgent
-from nova0.agents.instance_profiles import InstanceProfilesAgent
 from nova0.agents.recovery import RecoveryAgent
 from nova0.agents.redundancy import RedundancyAgent
 from nova0.config import CONF
@@ -83,9 +82,10 @@ class ControllerProcess:
             self.controller.take_over()
         self.controller.services.mesh = self.mesh_proxy = MeshProxy(self.node)
         self._standby = Sender(self.store, self.node, state_dir, inheritance) if self.witness.in_file else None
-        self.node.serve(ConductorAgent(self.controller))
+        conductor = ConductorAgent(self.controller)
+        conductor.admit_aws_request = GuestRequests(self.controller.services).admit
+        self.node.serve(conductor)
         self.node.serve(ImagesAgent(self.controller))
-        self.node.serve(InstanceProfilesAgent(self.controller, GuestRequests(self.controller.services).serve))
         self.node.serve_locally(RecoveryAgent(self.controller.context))
         self.node.serve_locally(HealthAgent(self.controller.services))
         self.node.this.counts.more_families = partial(issues.families, self.controller.services)

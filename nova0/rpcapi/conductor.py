@@ -6,6 +6,7 @@ from typing import Annotated
 
 from msgspec import Meta
 
+from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SHORT, Surface, call, cast
 from nova0.objects.diagnostics import Nics
 from nova0.objects.fields import Base64, Count, Generation, HostName, Ipv4, Line, PageMark, Uuid
@@ -23,6 +24,7 @@ from nova0.objects.host import (
     VpnView,
 )
 from nova0.objects.instance import Instance
+from nova0.objects.instance_profile import TemporaryKeys
 from nova0.objects.network.exposed import ExposedPorts
 from nova0.objects.network.routers import RouterViews
 from nova0.objects.network.topology import NetworkPieces
@@ -72,6 +74,15 @@ class ConductorAPI(Surface):
     def password_posted(self, uuid: Uuid, encrypted: Base64) -> Base64:  # type: ignore[empty-body]
         """Store the encrypted password that a guest posted, and return the stored password. The first password is kept
         until the user clears it. Raises BadArguments and the errors of `instance`."""
+
+    @call(timeout=SHORT, allow=HOST, repeatable=True)
+    def instance_keys(self, uuid: Uuid) -> TemporaryKeys | None:
+        """Return the temporary AWS keys of the server's role, or None if it has none. Raises InstanceNotFound."""
+
+    @call(timeout=SHORT, allow=HOST)
+    def open_aws_request(self, uuid: Uuid) -> Ticket:  # type: ignore[empty-body]
+        """Return a ticket for a stream that carries one HTTP request to the AWS APIs. The request must be signed with
+        the server's own keys. Raises Busy, InstanceNotFound."""
 
     @call(timeout=SHORT, allow=HOST, repeatable=True)
     def report_bandwidth(self, uuid: Uuid, nics: Nics) -> None:

@@ -12,16 +12,15 @@ import pytest
 import requests
 from botocore.config import Config
 from botocore.utils import InstanceMetadataFetcher
-from nova0.agents import instance_profiles
 
-from nova0.controller.api.guest_requests import GuestRequests
+from nova0.controller.api import guest_requests
 from nova0.controller.ec2.actions import metadata_options
 from nova0.controller.iam import associations, sessions
 from nova0.controller.iam.tables import EntityRow
 from nova0.host.metadata.profiles import Profiles
 from nova0.host.metadata.server import MetadataServer
 from nova0.objects.errors import InstanceNotFound
-from nova0.rpcapi.instance_profiles import InstanceProfilesAPI
+from nova0.rpcapi.conductor import ConductorAPI
 from tests.aws.clouds import ISOLATED, TRUST, Account, error_of
 from tests.waiting import wait_until
 
@@ -59,10 +58,8 @@ class Guest:
 
 
 @pytest.fixture(scope="module", autouse=True)
-def agent(cloud):
-    cloud.controller.bus.serve(
-        instance_profiles.InstanceProfilesAgent(cloud.controller, GuestRequests(cloud.services).serve)
-    )
+def relay(cloud):
+    cloud.conductor.admit_aws_request = guest_requests.GuestRequests(cloud.services).admit
     with pytest.MonkeyPatch.context() as patch:
         for name, value in ISOLATED.items():
             patch.setenv(name, value)
@@ -133,6 +130,7 @@ def test_a_guest_uses_exactly_the_buckets_of_its_policy(account, launch):
     assert error_of(guest.client("ec2").describe_instances) == "UnauthorizedOperation"
     assert error_of(s3.get_object, Bucket=other, Key="k") == error_of(s3.list_buckets) == "AccessDenied"
     assert error_of(s3.copy_object, Bucket=allowed, Key="k", CopySource=f"{other}/k") == "AccessDenied"
+    assert error_of(s3.put_object, Bucket=other, Key="k", Body=data) == "AccessDenied"
     account.iam.attach_role_policy(RoleName=name, PolicyArn="arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess")
     assert s3.get_object(Bucket=other, Key="k")["Body"].read() == b"secret"
 
@@ -160,14 +158,14 @@ def test_the_metadata_address_relays_only_the_instances_own_keys(account, launch
     assert guest.get("identity/v3", Authorization="AWS4-HMAC-SHA256 x").status_code == 400
     own = Account(guest.url, account.access_key, account.secret_key, None)
     assert error_of(own.s3.list_buckets) == "AccessDenied"
-    monkeypatch.setattr(instance_profiles, "MAX_REQUESTS", 0)
+    monkeypatch.setattr(guest_requests, "MAX_REQUESTS", 0)
     assert error_of(guest.client("s3").list_buckets) == "ServiceUnavailable"
 
 
 def test_another_host_gets_no_keys(cloud, account, launch):
     guest, bus = launch(account.profile(EVERYTHING)), cloud.net.bus("lab2", "host", ("host",))
     bus.start()
-    for call in (bus.stub(InstanceProfilesAPI).current_keys, bus.stub(InstanceProfilesAPI).open_request):
+    for call in (bus.stub(ConductorAPI).instance_keys, bus.stub(ConductorAPI).open_aws_request):
         with pytest.raises(InstanceNotFound):
             call(guest.uuid)
 

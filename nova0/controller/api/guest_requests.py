@@ -3,26 +3,47 @@
 from __future__ import annotations
 
 import socket
+from collections import Counter
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from functools import cached_property, partial
 from typing import Any
+
+import gevent
 
 from nova0.controller.api import application
 from nova0.controller.api.aws.routing import OWN_PORT
 from nova0.controller.api.http import server
 from nova0.controller.api.http.access_log import AccessLog
 from nova0.controller.auth.aws_policy.requester import GUEST
+from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.services import Services
 from nova0.objects.instance_profile import is_signed
+from nova0.relay import End, SocketEnd, relay
+from nova0.system import fair_share
+
+MAX_REQUESTS = 96  # The rest of the mesh's streams remain for images, consoles and backups.
 
 
 class GuestRequests:
     def __init__(self, services: Services) -> None:
         self._services, self._log = services, AccessLog()
+        self._open = Counter[str]()  # This counts the requests in progress by project.
 
-    def serve(self, server_id: str, connection: socket.socket) -> None:
-        """Answer one request of a server, and close the connection."""
-        server.serve_connection(partial(self._respond, server_id), connection, server_id, self._log)
+    def admit(self, guest: InstanceRow) -> Callable[[End], None] | None:
+        """Return a function that answers one request of a server, or None if its project has too many in progress."""
+        has_capacity = fair_share.admits(MAX_REQUESTS, used=self._open.total(), own=self._open[guest.project_id])
+        return partial(self._serve, guest) if has_capacity else None
+
+    def _serve(self, guest: InstanceRow, stream: End) -> None:
+        ours, theirs = socket.socketpair()
+        gevent.spawn(server.serve_connection, partial(self._respond, guest.uuid), theirs, guest.uuid, self._log)
+        self._open[guest.project_id] += 1
+        try:
+            with suppress(OSError):  # The API may refuse a request and close the connection before its body ends.
+                relay(SocketEnd(ours, "the API", OSError), stream)
+        finally:
+            self._open -= Counter([guest.project_id])
 
     @cached_property
     def _app(self) -> application.WsgiApp:

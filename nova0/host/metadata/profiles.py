@@ -18,7 +18,7 @@ from nova0.mesh.errors import Busy, MeshError, StreamBroken
 from nova0.mesh.surface import CONTROLLER
 from nova0.objects.instance import Instance
 from nova0.relay import PIECE, SocketEnd, relay
-from nova0.rpcapi.instance_profiles import InstanceProfilesAPI
+from nova0.rpcapi.conductor import ConductorAPI
 
 LOG = logging.getLogger(__name__)
 DIRECTORY = "latest/meta-data/iam"
@@ -37,7 +37,7 @@ class Profiles:
     def files(self, instance: Instance) -> dict[str, bytes]:
         """Return the files below DIRECTORY. The keys are never stored on the host. Raise MeshError."""
         with self._slot(instance, "keys"):
-            keys = self._bus.stub(InstanceProfilesAPI).current_keys(instance.uuid)
+            keys = self._bus.stub(ConductorAPI).instance_keys(instance.uuid)
         if keys is None:
             return {}
         contents = {
@@ -61,7 +61,7 @@ class Profiles:
         stream = None
         try:
             with self._slot(instance, "request"):
-                ticket = self._bus.stub(InstanceProfilesAPI).open_request(instance.uuid)
+                ticket = self._bus.stub(ConductorAPI).open_aws_request(instance.uuid)
                 stream = self._bus.open_stream(ticket, roles=(CONTROLLER,))
                 connection.settimeout(None)
                 relay(_Guest(connection, head, rest), stream, IDLE_S)
