@@ -6,6 +6,7 @@ from nova0.controller.auth.aws_policy import access, conditions, document
 from nova0.controller.auth.aws_policy.requester import Requester, RoleSession, account_id, user_arn
 from nova0.controller.caller import Caller
 from nova0.controller.context import RequestContext
+from nova0.controller.errors import AwsError
 from tests.aws.clouds import policy
 
 pytestmark = [pytest.mark.quick, pytest.mark.once]
@@ -13,13 +14,13 @@ GET = {"Action": "s3:GetObject", "Resource": "arn:aws:s3:::b/*"}
 READER = RequestContext(request_id="", user_id="u", user_name="reader", project_id="p", roles=frozenset({"reader"}))
 
 
-def decide(role=(), bucket=(), action="s3:GetObject", owner="p"):
+def decide(role=(), bucket=(), action="s3:GetObject", owner="p", keys=None):
     session = RoleSession(
         server_id="s", arn="a", role_arn="r", user_id="i", policies=[policy(*role)], sponsors=[READER]
     )
     caller = Caller(context=READER, services=None, aws=Requester(session=session if role else None))
     parsed = document.parse(policy(*bucket), bucket="b") if bucket else None
-    return access.decide(caller, action, "arn:aws:s3:::b/[k]", project_id=owner, policy=parsed)
+    return access.decide(caller, action, "arn:aws:s3:::b/[k]", project_id=owner, policy=parsed, keys=keys)
 
 
 @pytest.mark.parametrize(
@@ -104,3 +105,9 @@ def test_a_grant_to_an_account_does_not_let_its_readers_write():
 )
 def test_a_policy_is_public_unless_it_identifies_its_callers(condition, is_public):
     assert document.parse(policy(GET | {"Principal": "*", "Condition": condition}), bucket="b").is_public == is_public
+
+
+@pytest.mark.parametrize("value", ["a" * 2049, ["a"] * 51], ids=["long", "many"])
+def test_values_that_would_be_slow_to_match_are_refused(value):
+    with pytest.raises(AwsError, match="at most"):
+        decide([GET], keys={"s3:prefix": value})

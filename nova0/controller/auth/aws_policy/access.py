@@ -8,10 +8,12 @@ from typing import NamedTuple, Protocol
 from nova0.controller.auth.aws_policy import document
 from nova0.controller.auth.aws_policy.conditions import Keys
 from nova0.controller.auth.aws_policy.document import EVERYONE, Policy
-from nova0.controller.auth.aws_policy.requester import Requester, RoleSession, account_id, user_arn
+from nova0.controller.auth.aws_policy.requester import MAX_VALUE_CHARS, Requester, RoleSession, account_id, user_arn
 from nova0.controller.context import RequestContext
-from nova0.controller.errors import ApiError
+from nova0.controller.errors import ApiError, AwsError
 from nova0.controller.formats.times import timestamp
+
+MAX_VALUES = 50
 
 
 class Sender(Protocol):
@@ -49,6 +51,12 @@ def decide(
         **(keys or {}),
     }.items():
         known.setdefault(name.lower(), []).extend([value] if isinstance(value, str) else value)
+    for name, values in {**known, "the resource": [resource]}.items():
+        if len(values) > MAX_VALUES or sum(map(len, values)) > MAX_VALUE_CHARS:
+            raise AwsError(
+                "InvalidArgument",
+                f"A policy applies, so {name} can have at most {MAX_VALUES} values and {MAX_VALUE_CHARS} characters.",
+            )
 
     def of_resource(user: RequestContext, role: RoleSession | None) -> Decision:
         names, own_keys = _principal(user, role)

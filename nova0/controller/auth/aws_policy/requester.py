@@ -10,6 +10,7 @@ from typing import Any
 from nova0.controller.context import RequestContext
 
 GUEST = "nova0.guest"  # This key of the WSGI environment has the ID of the server whose host relayed the request.
+MAX_VALUE_CHARS = 2048  # This limit on the values of one condition key bounds the time for matching patterns.
 _HEADERS = {"aws:referer": "HTTP_REFERER", "aws:useragent": "HTTP_USER_AGENT"}
 
 
@@ -34,7 +35,7 @@ class Requester:
 
     def keys(self) -> dict[str, str]:
         """Return the condition keys that describe the connection."""
-        keys = {key: self.environ[name] for key, name in _HEADERS.items() if name in self.environ}
+        keys = {key: self.environ[name][:MAX_VALUE_CHARS] for key, name in _HEADERS.items() if name in self.environ}
         if GUEST in self.environ:  # The request has left the guest's host only through the encrypted mesh.
             return keys | {"aws:securetransport": "true"}
         if address := self.environ.get("REMOTE_ADDR"):
