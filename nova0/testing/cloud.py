@@ -19,6 +19,11 @@ MEMORY_LEAST_BYTES = 256 << 20  # a container's has 64 MiB, which is what the st
 READY_WITHIN_S = 60.0
 ENDS_WITHIN_S = 10.0
 MAX_HOSTS = 16
+_QUOTAS = (
+    ("/v2.1/os-quota-sets/{0}", "quota_set", "instances cores ram key_pairs"),
+    ("/volume/v3/os-quota-sets/{0}", "quota_set", "volumes snapshots gigabytes"),
+    ("/network/v2.0/quotas/{0}", "quota", "network subnet port router floatingip security_group security_group_rule"),
+)
 
 
 class CloudError(Exception):
@@ -124,6 +129,12 @@ class EphemeralCloud:
         """Back to how it was after the start. Raises CloudError, as when admin's password was changed."""
         self._post("reset", None)
 
+    def lift_quotas(self) -> None:
+        """Remove the project demo's quotas for servers, volumes and networks until the next reset. Raise CloudError."""
+        [project] = json.loads(self._request("GET", "/identity/v3/projects?name=demo&domain_id=default"))["projects"]
+        for path, member, names in _QUOTAS:
+            self._request("PUT", path.format(project["id"]), {member: dict.fromkeys(names.split(), -1)})
+
     def fault(self, kind: str, **more: Any) -> None:
         """For the next matching requests; `more`: count, method, path, seconds. Raises CloudError."""
         self._post("faults", {"fault": {"kind": kind, **more}})
@@ -158,13 +169,16 @@ class EphemeralCloud:
         return facts
 
     def _post(self, what: str, body: Any) -> None:
-        path = f"/nova0/v1/testing/{what}"
-        status, text, _ = self._ask(path, body)
+        self._request("POST", f"/nova0/v1/testing/{what}", body)
+
+    def _request(self, method: str, path: str, body: Any = None) -> str:
+        status, text, _ = self._ask(path, body, method)
         if status == 401:  # a token lasts some hours
             self._log_in()
-            status, text, _ = self._ask(path, body)
+            status, text, _ = self._ask(path, body, method)
         if status >= 300:
-            raise CloudError(f"{what}: {status} {text}")
+            raise CloudError(f"{path.rpartition('/')[2]}: {status} {text}")
+        return text
 
     def _log_in(self) -> None:
         auth = self.settings("nova0-admin")["auth"]
@@ -173,14 +187,14 @@ class EphemeralCloud:
         body = {"auth": {"identity": {"methods": ["password"], "password": {"user": user}}, "scope": scope}}
         self._token = self._ask("/identity/v3/auth/tokens", body)[2] or self._token
 
-    def _ask(self, path: str, body: Any) -> tuple[int, str, str | None]:
+    def _ask(self, path: str, body: Any, method: str = "POST") -> tuple[int, str, str | None]:
         """Status, body, and the token that was given. Its header of a fault spares it those that are ordered."""
         import http.client  # it brings ssl, which a user of gevent wants to patch first
 
         connection = http.client.HTTPConnection(self.url.removeprefix("http://"), timeout=READY_WITHIN_S)
         headers = {"X-Auth-Token": self._token, "Content-Type": "application/json", "X-Nova0-Fault": "slow=0"}
         try:
-            connection.request("POST", path, json.dumps(body) if body else None, headers)
+            connection.request(method, path, json.dumps(body) if body else None, headers)
             answer = connection.getresponse()
             return answer.status, answer.read().decode(errors="replace"), answer.getheader("X-Subject-Token")
         except (OSError, http.client.HTTPException) as error:
