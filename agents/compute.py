@@ -169,6 +169,9 @@ class ComputeAgent(ComputeAPI):
     def detach_interface(self, uuid: str, generation: int, port: Port) -> None:
         interfaces.detach(self._guests, uuid, generation, port)
 
+    def extend_root_disk(self, uuid: str, disk: str, size_gb: int) -> None:
+        disks.extend_root(self._guests, uuid, disk, size_gb)
+
     def change_cdrom(self, uuid: str, generation: int) -> None:
         disks.change_cdrom(self._guests, uuid, generation)
 

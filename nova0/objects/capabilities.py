@@ -58,6 +58,7 @@ class Operation(StrEnum):
     HOST_DIRECTORIES = "host_directories"
     USB_PASSTHROUGH = "usb_passthrough"
     OCI_IMAGES = "oci_images"
+    ROOT_DISK_GROWTH = "root_disk_growth"
 
     @property
     def label(self) -> str:

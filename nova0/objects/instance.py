@@ -29,6 +29,7 @@ from nova0.objects.share import MAX_SHARES, Share
 from nova0.objects.volume import AttachedVolume
 
 MOST_BLANK_DISKS = 8  # of one server
+HA_PROPERTY = "HA_Enabled"
 TRUE_WORDS = ("yes", "true", "1", "on")  # in properties of servers and images
 
 
@@ -45,7 +46,7 @@ def disk_on(storage: str, disk: str) -> str:
 
 def opts_in(metadata: dict[str, str], by_default: bool) -> bool:
     """Whether a server with these properties asks to be evacuated automatically. The name is Masakari's."""
-    return metadata.get("HA_Enabled", str(by_default)).lower() in TRUE_WORDS
+    return metadata.get(HA_PROPERTY, str(by_default)).lower() in TRUE_WORDS
 
 
 class Keypair(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -145,6 +146,7 @@ class GuestSpec(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     root_volume: RootVolume | None = None  # then it has no `image`, and no file for its `disk`
     keypair: Keypair | None = None
     config_drive: bool = False
+    user_data_changed: bool = False  # An existing config drive may be outdated, so each definition writes a new one.
     launch_index: Count = 0  # its place among those made by one request, from 0
     disk: DiskId = ""  # which of the server's files is its root disk: a rebuild or a move makes another
     blanks: Annotated[tuple[BlankDisk, ...], msgspec.Meta(max_length=MOST_BLANK_DISKS + 1)] = ()  # see `blank_disks`

@@ -51,6 +51,7 @@ class TaskState(StrEnum):
     RESCUING = "rescuing"
     UNRESCUING = "unrescuing"
     UPDATING_PASSWORD = "updating_password"  # noqa: S105 - a state
+    EXTENDING_ROOT_DISK = "extending_root_disk"  # nova0's own
     CHANGING_CDROM = "changing_cdrom"  # nova0's own
     CREATING_SNAPSHOT = "creating_snapshot"  # Nova lacks this state and the next two.
     DELETING_SNAPSHOT = "deleting_snapshot"

@@ -213,6 +213,11 @@ class ComputeAPI(Surface):
         the guest if the database agrees, and otherwise powers it off. Raises the same errors as `mirror_volume`."""
 
     @call(timeout=NORMAL, allow=CONTROLLER)
+    def extend_root_disk(self, uuid: Uuid, disk: DiskId, size_gb: Count) -> None:
+        """Enlarge a local root disk in place. A disk never shrinks, so a late call is harmless. Raises
+        InstanceNotFound, NoSpace, DriverError, NotSupported."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER)
     def extend_volume(self, uuid: Uuid, attachment_id: Uuid, size_gb: Count) -> None:
         """Notify a running guest that the attached volume has grown. Other guests see the new size when they start.
         Raises DriverError, NotSupported."""

@@ -7,7 +7,11 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
+from uuid import uuid4
 
+from nova0.controller.caller import Caller
+from nova0.controller.compute.service import server_actions
+from nova0.controller.context import RequestContext
 from tests.operations.client import HOST, Asked, Client
 
 Ask = Callable[[Client, str], Asked]
@@ -67,6 +71,13 @@ def _swap_volume(cloud: Client, server: str) -> Asked:
     return cloud.swap_volume(server, its[0][0], free[0][0])
 
 
+def _extend_root_disk(cloud: Any, server: str) -> Asked:
+    """Call the service, because only EC2 has a request for this operation."""
+    context = RequestContext(request_id=f"req-{uuid4()}", roles=frozenset({"admin", "member"}))
+    server_actions.extend_root_disk(Caller(context=context, services=cloud.services), server, 5)
+    return Asked(server, "extend_root_disk", 202, context.request_id)
+
+
 def _evacuate(cloud: Client, server: str) -> Asked:
     cloud.fence(cloud.show(server)[HOST])
     return cloud.ask(server, "evacuate", "POST", "/action", {"evacuate": {}}, version="2.94")
@@ -101,6 +112,7 @@ CASES = {
     "eject": Case(
         "change_cdrom", lambda cloud, server: cloud.change_cdrom(server, image_id=None), fails_at="change_cdrom"
     ),
+    "extend-root": Case("extend_root_disk", _extend_root_disk, fails_at="extend_root_disk", drawn=False),
     "password": Case("change_password", action("changePassword", {"adminPass": "open sesame"})),
     "crash-dump": Case("trigger_crash_dump", action("trigger_crash_dump")),
     "snapshot": Case("snapshot", action("createImage", {"name": "copy"}), fails_at="offer_disk"),

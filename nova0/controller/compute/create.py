@@ -92,6 +92,7 @@ class Wanted:
     resource_sites: dict[str, str] = field(default_factory=dict)  # These cells have the resources with these IDs.
     may_take_spare: bool = True  # A caller that changes the new server's ports or spec clears this.
     flavor_name: str | None = None  # The server and its metadata show this name instead of the flavor's own.
+    min_root_gb: int = 0  # The copy of a server with an extended root disk needs more than its flavor has.
     deletion_protected: bool = False
     delete_on_shutdown: bool = False
     metadata_options: MetadataOptions = field(default_factory=MetadataOptions)
@@ -112,6 +113,8 @@ def new_password() -> str:
 def boot(context: RequestContext, wanted: Wanted, route: CellRoute | None = None) -> list[InstanceRow]:
     """In a transaction of `Store.write`. Raises BadRequest, Forbidden naming the field."""
     flavor = flavor_for(context, wanted.flavor_id)
+    if flavor.root_gb < wanted.min_root_gb:
+        flavor = msgspec.structs.replace(flavor, root_gb=wanted.min_root_gb)
     origin, devices = _disks(context, wanted, flavor)
     for device in devices if route else ():  # The images of new volumes are copied to the cell without another check.
         if device.get("source_type") == "image":

@@ -37,13 +37,24 @@ def find_or_create(context: RequestContext, *, vcpus: int, memory_mb: int, root_
         if not (row.extra_specs or row.ephemeral_gb or row.swap_mb):
             return row
     if not context.is_admin:
-        _check_policy(FlavorRow.where(_USABLE, context.project_id), root_gb)
+        _check_policy(usable := FlavorRow.where(_USABLE, context.project_id), root_gb)
+        if sum(row.flavor_id.startswith(ID_PREFIX) for row in usable) >= MAX_PER_PROJECT:
+            raise Forbidden(
+                f"A project can have at most {MAX_PER_PROJECT} custom flavors. Use an existing one, or ask an "
+                "administrator to delete some."
+            )
     check.server_size(context.project_id, context.user_id, vcpus=vcpus, memory_mb=memory_mb)
     name = f"{ID_PREFIX}{vcpus}c-{memory_mb}m-{root_gb}g-{_suffix(context.project_id)}"
     sizes = {"vcpus": vcpus, "memory_mb": memory_mb, "root_gb": root_gb}
     return flavors.create(
         {**sizes, "flavor_id": name, "name": name, "is_public": False, "projects": [context.project_id]}
     )
+
+
+def check_root_size(context: RequestContext, root_gb: int) -> None:
+    """Raise Forbidden unless the caller may give a server a root disk of this size, which exceeds its flavor's."""
+    if not context.is_admin:
+        _check_policy(FlavorRow.where(_USABLE, context.project_id), root_gb)
 
 
 def delete_all(project_id: str) -> None:
@@ -67,11 +78,6 @@ def _check_policy(usable: list[FlavorRow], root_gb: int) -> None:
         raise Forbidden(
             "No flavor has this size, and custom sizes are disabled. Choose a flavor, or ask an administrator to set "
             "the option custom_flavors."
-        )
-    if sum(row.flavor_id.startswith(ID_PREFIX) for row in usable) >= MAX_PER_PROJECT:
-        raise Forbidden(
-            f"A project can have at most {MAX_PER_PROJECT} custom flavors. Use an existing one, or ask an "
-            "administrator to delete some."
         )
     # Root disks have no quota, so the administrator's flavors set the limit.
     largest = max((row.root_gb for row in usable if not row.flavor_id.startswith(ID_PREFIX)), default=0)

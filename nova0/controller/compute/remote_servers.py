@@ -9,6 +9,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from nova0.controller.conductor import instance_actions
 from nova0.controller.conductor.operation import record_fault, set_instance
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import new_id, now
@@ -16,12 +17,15 @@ from nova0.controller.db.compute_tables import InstanceRow, PastInstanceRow, spe
 from nova0.controller.db.store import steady_now
 from nova0.controller.quota import check as quota
 from nova0.controller.servers import instances, preconditions
+from nova0.controller.servers.server_actions import system_context
 from nova0.objects.cell import ServerReport
 from nova0.objects.fields import STRIDE
 from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef
 from nova0.objects.server_spec import ServerSpec
 from nova0.objects.states import PowerState, TaskState, VmState
+
+_NOT_RUNNING = (VmState.STOPPED, VmState.PAUSED, VmState.SUSPENDED, VmState.SHELVED, VmState.SHELVED_OFFLOADED)
 
 
 def release_id(server_id: str) -> dict[str, int]:
@@ -101,6 +105,9 @@ def show_report(row: InstanceRow, report: ServerReport, spec: ServerSpec, zone: 
     latest = instances.faults_of([row.uuid]).get(row.uuid) if report.fault else None
     if report.fault and (latest is None or latest.message != report.fault):
         record_fault(row.uuid, report.fault, None)
+    if row.launched_at and (row.vm_state in _NOT_RUNNING) != (report.vm_state in _NOT_RUNNING):
+        action = "stop" if report.vm_state in _NOT_RUNNING else "start"  # EC2 reports the time of this change.
+        instance_actions.record_action(action, row.uuid, system_context(row), finished=True)
     vcpus, memory_mb = max(report.vcpus, report.flavor.vcpus), max(report.memory_mb, report.flavor.memory_mb)
     set_instance(
         row.uuid,

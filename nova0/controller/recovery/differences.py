@@ -124,7 +124,7 @@ def _changes(row: InstanceRow, copy: ServerCopy) -> list[str]:
         return []
     differs = {
         "disk": (instance.disk, instance.rescue) != (spec.disk, spec.rescue),
-        "flavor": instance.flavor.flavor_id != row.flavor_id,
+        "flavor": instance.flavor.flavor_id != row.flavor_id or instance.flavor.root_gb > row.shown_spec.flavor.root_gb,
         "image": (instance.image.id if instance.image else None) != row.image_id,
         "ports": {one.id for one in instance.ports} != {one.id for one in networks.rows_of(row.uuid)},
         "volumes": {one.attachment_id for one in instance.volumes}

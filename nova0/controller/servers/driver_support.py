@@ -19,6 +19,7 @@ _BY_KIND = {
     "create_snapshot": Operation.SERVER_SNAPSHOTS,
     "detach_interface": Operation.ATTACH_INTERFACE,
     "evacuate": Operation.EVACUATE,
+    "extend_root_disk": Operation.ROOT_DISK_GROWTH,
     "live_migrate": Operation.LIVE_MIGRATION,
     "migrate": Operation.COLD_MIGRATION,
     "pause": Operation.PAUSE,

@@ -152,6 +152,7 @@ class CopyServer(Workflow[CopyState]):
             uuid=state.server_id,
             name=state.name,
             flavor_id=spec.flavor.flavor_id,
+            min_root_gb=spec.flavor.root_gb,
             image_id=image_id,
             devices=block_devices.normalised(image_id, [], [])[1],
             multiattach=True,

@@ -48,6 +48,14 @@ def grow(disk: Path, size_gb: int, owner: Owner) -> None:
             qemu_img.run(["resize", "-q", "-f", "qcow2", qemu_img.name(disk), str(wanted)])
 
 
+def extend(disk: Path, size_gb: int, owner: Owner) -> None:
+    """Enlarge a guest's disk that is not in use, unless it is already that large."""
+    if header_size(disk) < size_gb * overlay.GIB:
+        with QemuImg(owner) as qemu_img:
+            remove_bitmaps(qemu_img, disk)  # A bitmap that a crash has left inconsistent would prevent the resize.
+            qemu_img.run(["resize", "-q", f"json:{json.dumps(qemu_img.chain(disk))}", f"{size_gb}G"])
+
+
 def header_size(disk: Path) -> int:
     """Return the virtual size of a qcow2 file in bytes."""
     return int.from_bytes(ownership.read_at(disk, 24, 8))

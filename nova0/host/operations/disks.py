@@ -14,6 +14,8 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from nova0.host.disk import file_server, ownership
 from nova0.host.guests.guests import OFF, Guests, Progress
 from nova0.host.guests.records import checked_uuid
@@ -22,7 +24,7 @@ from nova0.host.virt.driver import KEPT_DISKS, config_drive_name, disk_name, nvr
 from nova0.mesh.errors import BadArguments
 from nova0.mesh.streams.files import FileOffer, Files
 from nova0.mesh.streams.offers import fetch_offered
-from nova0.objects.errors import DriverError, ImageUnusable, NoSpace, NotSupported, Stale
+from nova0.objects.errors import DriverError, ImageUnusable, InstanceNotFound, NoSpace, NotSupported, Stale
 from nova0.objects.fields import STRIDE
 from nova0.objects.instance import Instance, blank_prefix
 from nova0.system import atomic_file
@@ -152,6 +154,18 @@ def drop(guests: Guests, uuid: str, generation: int, disk: str) -> None:
         if record is not None and guests.records.deleted_at_generation(uuid) < record.generation:
             record.generation = max(record.generation, generation)
             record.bases.pop(disk, None)
+            guests.records.keep(record)
+
+
+def extend_root(guests: Guests, uuid: str, disk: str, size_gb: int) -> None:
+    """Implement ComputeAPI.extend_root_disk."""
+    with guests.locks.hold(checked_uuid(uuid)), file_errors(guests, uuid):
+        record, path = guests.record(uuid, 0), guests.disk(uuid, disk)
+        if guests.driver.needs_files() and not file_server.exists(path):
+            raise InstanceNotFound(f"{guests.host}: server {uuid} no longer has the root disk {path.name}")
+        guests.driver.extend_root_disk(uuid, path, size_gb)
+        if (flavor := record.instance.flavor).root_gb < size_gb:
+            record.instance = replace(record.instance, flavor=replace(flavor, root_gb=size_gb))
             guests.records.keep(record)
 
 

@@ -192,7 +192,7 @@ def _write_config_drive(guests: Guests, instance: Instance, disks: GuestDisks) -
     try:
         owner = guests.driver.owner()
         owner.folder(disks.directory)
-        if not path.exists():  # it may hold a password that nobody else has any more
+        if instance.user_data_changed or not path.exists():  # it may hold a password that nobody else has any more
             write(config_drive_tree(instance, os.urandom(512), vendor_data.configured()), path)
         owner.file(path)
     except OSError as error:

@@ -18,6 +18,7 @@ _METHODS = {
     Operation.LIVE_MIGRATION: "live_migration",
     Operation.ATTACH_INTERFACE: "attach_interface",
     Operation.CHANGE_CD: "change_cdrom",
+    Operation.ROOT_DISK_GROWTH: "extend_root_disk",
     Operation.SET_PASSWORD: "set_password",
     Operation.CRASH_DUMP: "inject_nmi",
     Operation.DIAGNOSTICS: "diagnostics",

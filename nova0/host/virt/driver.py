@@ -288,6 +288,10 @@ class Driver(ABC):
         """Check a copy that any host exported, and grow it to that size (0: as it is)."""
         raise NotSupported(f"{self.host}: the {self.name} driver cannot import a server's disk")
 
+    def extend_root_disk(self, uuid: str, disk: Path, size_gb: int) -> None:
+        """Enlarge a root disk in place, unless it is already that large. A running guest sees the new size."""
+        raise NotSupported(f"{self.host}: the {self.name} driver cannot extend a root disk")
+
     def check_shared_disk(self, disk: Path) -> None:
         """One that another host has made, and may be writing to. Raises ImageUnusable, OSError."""
         if not self.simulated:

@@ -213,6 +213,9 @@ class FakeDriver(Driver):
     def grow_disk(self, copy: Path, size_gb: int) -> None:
         gevent.sleep(float(CONF.fake.delays.get("grow_disk", 0)))
 
+    def extend_root_disk(self, uuid: str, disk: Path, size_gb: int) -> None:
+        self._work("extend_volume", self._guest(uuid))
+
     def read_firmware_state(self, instance: Instance, disk: str) -> FirmwareState:
         path = Path(self._guest(instance.uuid).directory) / nvram_name(disk)
         return msgspec.json.decode(path.read_bytes(), type=FirmwareState) if path.exists() else FirmwareState()

@@ -33,6 +33,7 @@ from nova0.objects.states import AT_ITS_HOST, GUEST_POWERED_OFF, PowerState, Tas
 
 log = logging.getLogger(__name__)
 
+STOPPED_BY_GUEST = "the server stopped by itself"  # EC2 recognizes stored actions by this text.
 MOST_NAMED = 8  # guests in one line of the log
 KEPT_S = 3600.0
 HIGHEST_ADOPTED = 1 << 30  # a generation that a host names must leave room to count on
@@ -211,7 +212,7 @@ def power_reported(row: InstanceRow, power_state: int, reason: str = "", by_pers
         InstanceRow.update(vm_state=VmState.STOPPED, updated_at=now()).where(InstanceRow.uuid == row.uuid).execute()
         if not by_person:  # else its host's journal has it
             is_usual = reason in ("", GUEST_POWERED_OFF)
-            _happened("stop", row, f"the server stopped by itself on {row.host}" if is_usual else reason)
+            _happened("stop", row, f"{STOPPED_BY_GUEST} on {row.host}" if is_usual else reason)
         if reason == GUEST_POWERED_OFF and row.shown_spec.delete_on_shutdown and not row.locked_by:
             with suppress(ApiError):  # The server then stays stopped.
                 server_actions.begin("forceDelete", row.uuid, system_context(row))

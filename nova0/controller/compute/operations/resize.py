@@ -14,7 +14,7 @@ from msgspec import field
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
-from nova0.controller.compute import cpu_layout, create, devices, migrations
+from nova0.controller.compute import cpu_layout, create, custom_flavors, devices, migrations
 from nova0.controller.compute.operations.move import Move, MoveState
 from nova0.controller.compute.operations.staged import TRANSFER_TIMEOUT_S
 from nova0.controller.conductor.kinds import ServerAction, Task, on_a_host
@@ -44,6 +44,7 @@ class ResizeOptions(msgspec.Struct, frozen=True, kw_only=True):
     flavor_id: str
     disk_config: str | None = None
     confirm: bool = False
+    keep_root_size: bool = False
 
 
 class ResizeState(MoveState):
@@ -68,10 +69,13 @@ class Resize(Move[ResizeState]):
         if row.spec.image:
             create.check_has_disk(context, new, row.spec.image)
         if new.root_gb < old.root_gb and not row.spec.root_volume:
-            raise BadRequest(
-                f"flavorRef: a disk can't shrink: the server has {old.root_gb} GiB, but {new.name} has {new.root_gb} "
-                "GiB."
-            )
+            if not body.keep_root_size:
+                raise BadRequest(
+                    f"flavorRef: a disk can't shrink: the server has {old.root_gb} GiB, but {new.name} has "
+                    f"{new.root_gb} GiB."
+                )
+            custom_flavors.check_root_size(context, old.root_gb)
+            new = msgspec.structs.replace(new, root_gb=old.root_gb)
         create.check_fit(new, row.spec.origin)
         devices.check_resize(row.spec, new)
         data = cls.recorded(row, context, "resize", new)

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from nova0.controller.compute.operations.power import PowerOperation
 from nova0.controller.conductor.kinds import Rule, ServerAction, Task
 from nova0.controller.conductor.state import State
+from nova0.controller.context import RequestContext
+from nova0.controller.db.compute_tables import InstanceRow
 from nova0.objects.host import GuestInfo
 from nova0.objects.states import PowerState, TaskState, VmState
 
@@ -30,6 +34,10 @@ class Stop(PowerOperation[StopState]):
             ),
         ),
     )
+
+    @classmethod
+    def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
+        return {"shutdown_timeout_s": 0} if body == {"hard": True} else {}
 
     def on_host(self, host: str, generation: int) -> GuestInfo:
         state = self.state

@@ -9,6 +9,7 @@ from msgspec import UNSET, UnsetType
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.compute import console, security_groups
 from nova0.controller.compute.operations.evacuate import EvacuateOptions
+from nova0.controller.compute.operations.extend_root_disk import EXTEND
 from nova0.controller.compute.operations.live_migrate import LiveMigrateOptions
 from nova0.controller.compute.operations.rebuild import RebuildOptions
 from nova0.controller.compute.operations.rescue import RescueOptions
@@ -35,8 +36,9 @@ def start(caller: Caller, server_id: str) -> OperationRow:
 
 
 @service_call(f"{_ACTION} os-stop", needs="member", resource="server")
-def stop(caller: Caller, server_id: str) -> OperationRow:
-    return _begin(caller, "os-stop", server_id)
+def stop(caller: Caller, server_id: str, *, hard: bool = False) -> OperationRow:
+    """Begin to stop a server. With `hard`, the guest gets no time to shut down."""
+    return _begin(caller, "os-stop", server_id, {"hard": hard})
 
 
 @service_call(f"{_ACTION} pause", needs="member", resource="server")
@@ -106,11 +108,28 @@ def change_password(caller: Caller, server_id: str, password: str) -> OperationR
 
 @service_call(f"{_ACTION} resize", needs="member", resource="server")
 def resize(
-    caller: Caller, server_id: str, flavor_id: str, *, disk_config: str | None = None, confirm: bool = False
+    caller: Caller,
+    server_id: str,
+    flavor_id: str,
+    *,
+    disk_config: str | None = None,
+    confirm: bool = False,
+    keep_root_size: bool = False,
 ) -> OperationRow:
-    """Begin a resize. With `confirm`, it is confirmed as soon as it has succeeded."""
-    options = ResizeOptions(flavor_id=flavor_id, disk_config=disk_config, confirm=confirm)
+    """Begin a resize. With `confirm`, it is confirmed as soon as it has succeeded.
+
+    With `keep_root_size`, a flavor whose root disk is too small is accepted, and the server's disk keeps its size.
+    """
+    options = ResizeOptions(
+        flavor_id=flavor_id, disk_config=disk_config, confirm=confirm, keep_root_size=keep_root_size
+    )
     return _begin(caller, "resize", server_id, options)
+
+
+@service_call(f"{_ACTION} resize", needs="member", resource="server")
+def extend_root_disk(caller: Caller, server_id: str, size_gb: int) -> None:
+    """Begin to enlarge a local root disk beyond the size of the server's flavor."""
+    caller.store.write(lambda: server_actions.begin_task(EXTEND.name, EXTEND, server_id, caller.context, size_gb))
 
 
 @service_call(f"{_ACTION} migrate", needs="manager", resource="server")

@@ -13,16 +13,19 @@ from nova0.controller.compute import create as creation
 from nova0.controller.compute.create import Wanted, canonical
 from nova0.controller.compute.operations import soft_delete
 from nova0.controller.compute.operations.change_cdrom import CHANGE
+from nova0.controller.conductor.kinds import Rule
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow, spec_columns
 from nova0.controller.db.operation_tables import OperationRow
-from nova0.controller.errors import BadRequest, Conflict, Forbidden
+from nova0.controller.errors import BadRequest, Conflict, Forbidden, Unimplemented
 from nova0.controller.hooks import Hook
 from nova0.controller.network import facade as networks
 from nova0.controller.network.routing.candidates import Liveness
 from nova0.controller.network.service import auto_allocated
-from nova0.controller.servers import instances, preconditions, server_actions
+from nova0.controller.servers import driver_support, instances, preconditions, server_actions
 from nova0.controller.services import Services
+from nova0.objects.capabilities import EXTERNAL
+from nova0.objects.states import VmState
 
 CHOOSE_SITE: Hook[[Wanted], creation.CellRoute | None] = Hook("choose_site")  # None selects this cloud's hosts.
 # It calls the function again after it has found the sites of the request's networks and volumes, if that is necessary.
@@ -32,6 +35,8 @@ WITH_SITES: Hook[[Services, Wanted, Callable[[Wanted], list[InstanceRow]]], list
 
 MAX_SERVERS = 250  # One request creates all of its servers in one transaction.
 MAX_ITEMS = 5000  # This limits the tags and metadata items of all servers of one request, because each is a row.
+USER_DATA_SERVICE_VERSION = 6
+_POWERED_OFF = Rule(vm_states=frozenset({VmState.STOPPED, VmState.SHELVED, VmState.SHELVED_OFFLOADED}))
 
 
 @service_call("compute GET /servers/{id}", needs="reader", resource="server")
@@ -118,6 +123,30 @@ def set_deletion_rules(
     preconditions.check("update", preconditions.UPDATE, row, caller.context)
     changes = _given(deletion_protected=deletion_protected, delete_on_shutdown=delete_on_shutdown)
     InstanceRow.change({"uuid": row.uuid}, spec=msgspec.structs.replace(row.spec, **changes), updated_at=now())
+
+
+@service_call("compute PUT /servers/{id}", needs="member", resource="server")
+def set_user_data(caller: Caller, server_id: str, user_data: str | None) -> None:
+    """Replace the base64-encoded user data of a stopped server."""
+
+    def save() -> None:
+        row = instances.get(server_id, caller.context)
+        preconditions.check("change the user data of", _POWERED_OFF, row, caller.context)
+        if (driver := driver_support.driver_of(row)) and driver.port_kind == EXTERNAL:
+            raise Unimplemented(f"Instance {row.uuid} cannot do that: {driver.refusal('changes of user data')}.")
+        if row.spec.config_drive:
+            preconditions.all_hosts_have(USER_DATA_SERVICE_VERSION, "Changing the user data on a config drive")
+        creation.check_application(row.spec.origin, user_data)
+        InstanceRow.change(
+            {"uuid": row.uuid},
+            user_data=user_data,
+            spec=msgspec.structs.replace(row.spec, user_data_changed=True),
+            generation=row.generation + 1,  # The next start therefore defines the guest again.
+            updated_at=now(),
+        )
+
+    caller.store.write(save)
+    caller.services.guests.update_metadata(server_id)
 
 
 @service_call("compute DELETE /servers/{id}", needs="member", resource="server")

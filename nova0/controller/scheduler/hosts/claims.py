@@ -62,6 +62,17 @@ def record_existing(uuid: str, host: str, taken: Taken) -> None:
     _create(uuid, host, taken, "run")
 
 
+def resize_disk(uuid: str, disk_gb: int, limit_gb: float) -> None:
+    """Change the disk allocation of a server. Raise ClaimLost if an increase takes its host beyond `limit_gb`."""
+    for held in ClaimRow.where("instance_uuid = ? AND purpose = 'run'", uuid):
+        host = HostRow.known("host", held.host)
+        used_gb = host.disk_gb_used + disk_gb - held.disk_gb
+        if disk_gb > held.disk_gb and used_gb > limit_gb:
+            raise ClaimLost(held.host)
+        HostRow.change({"host": held.host}, disk_gb_used=used_gb, generation=host.generation + 1)
+        ClaimRow.change({"id": held.id}, disk_gb=disk_gb)
+
+
 def _create(uuid: str, host: str, taken: Taken, purpose: str) -> None:
     ClaimRow.create(
         instance_uuid=uuid,

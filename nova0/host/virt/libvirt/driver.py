@@ -358,6 +358,11 @@ class LibvirtDriver(Driver):
         with self._errors_of("importing a disk"):
             copies.grow(copy, size_gb, self._owner)
 
+    def extend_root_disk(self, uuid: str, disk: Path, size_gb: int) -> None:
+        on_domain = partial(self.on_guest, "extending the root disk of", uuid)
+        with self._slow, self._errors_of(f"extending the root disk of guest {uuid}"):
+            disk_files.extend(on_domain, disk, size_gb, self._owner)
+
     def check_shared_disk(self, disk: Path) -> None:
         with self._errors_of("taking over a disk"):
             disk_files.check_header(disk)

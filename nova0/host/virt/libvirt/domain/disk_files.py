@@ -11,6 +11,7 @@ from nova0.host.disk import blank, copies, file_server, overlay, ownership
 from nova0.host.disk.ownership import Owner
 from nova0.host.virt.driver import GuestDisks, disk_name
 from nova0.host.virt.libvirt import guest_xml
+from nova0.host.virt.libvirt.domain.backup import OnDomain
 from nova0.objects.errors import DriverError, ImageUnusable
 from nova0.objects.instance import Instance
 from nova0.system import atomic_file
@@ -42,6 +43,15 @@ def make(instance: Instance, disks: GuestDisks, owner: Owner) -> None:
             blank.make(path, one, blank.label_of(instance, one))
         owner.file(path)
     owner.file(disks.directory / guest_xml.CONSOLE_LOG)
+
+
+def extend(on_domain: OnDomain, disk: Path, size_gb: int, owner: Owner) -> None:
+    """Implement Driver.extend_root_disk."""
+    if not on_domain(lambda domain: domain.isActive()):
+        owner.file(disk)
+        copies.extend(disk, size_gb, owner)
+    elif on_domain(lambda domain: domain.blockInfo(str(disk))[0]) < size_gb * overlay.GIB:  # QEMU would also shrink it.
+        on_domain(lambda domain: domain.blockResize(str(disk), size_gb << 20))  # The unit is KiB.
 
 
 def check_header(disk: Path) -> None:

@@ -58,9 +58,7 @@ class InternalSnapshots(DiskSnapshots):
             with QemuImg(self._owner) as qemu_img:  # The next backup must read the whole disk.
                 copies.remove_bitmaps(qemu_img, file)
             self._edit(file, "-a", name)
-        if copies.header_size(file) < size_gb * overlay.GIB:
-            with QemuImg(self._owner) as qemu_img:
-                qemu_img.run(["resize", "-q", f"json:{json.dumps(qemu_img.chain(file))}", f"{size_gb}G"])
+        copies.extend(file, size_gb, self._owner)
         if file != disk:
             self.preserve(disk)
             file_server.slow_call(atomic_file.move, file, disk)

@@ -41,7 +41,7 @@ const labels = () => [
   [t("Detach interface"), "detach_interface", "interface_detach"],
   [t("Attach volume"), "attach_volume", "volume_attach"],
   [t("Detach volume"), "detach_volume", "volume_detach"],
-  [t("Extend volume"), "extend_volume", "volume_extend"],
+  [t("Extend volume"), "extend_volume", "volume_extend", "extend_root_disk"],
   [t("Swap volume"), "swap_volume", "volume_swap"],
   [t("Trigger crash dump"), "trigger_crash_dump"],
   [t("Attach"), "attach"],
