@@ -5,6 +5,7 @@ from cell_tree import tree_of
 
 from nova0.controller.caller import Caller
 from nova0.controller.context import RequestContext
+from nova0.controller.db.compute_tables import ActionRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.ec2 import execution, kinds
 from nova0.controller.errors import ApiError
@@ -58,6 +59,21 @@ def test_the_address_and_the_groups_are_those_of_the_compute_api(tree):
 def test_an_action_that_needs_the_site_names_the_cell(tree, name, parameters):
     with pytest.raises(ApiError, match="is in cell east"):
         call(tree, name, InstanceId=tree.instance, **parameters)
+
+
+def test_the_root_disk_is_described_but_changed_only_at_its_site(tree):
+    [volume] = call(tree, "DescribeVolumes")["Volumes"]
+    for name, parameters in [("CreateSnapshot", {}), ("ModifyVolume", {"Size": volume["Size"] + 1})]:
+        with pytest.raises(ApiError, match="is in cell east"):
+            call(tree, name, VolumeId=volume["VolumeId"], **parameters)
+
+
+def test_the_times_of_a_stop_and_a_start_are_recorded(tree):
+    for name, status, member in [("stop", "SHUTOFF", "StateTransitionReason"), ("start", "ACTIVE", "LaunchTime")]:
+        tree.act(tree.server, f"os-{name}")
+        tree.wait(tree.server, status)
+        tree.top.store.write(lambda name=name: ActionRow.change({"action": name}, start_time=1))
+        assert "1970-01-01" in call(tree, "DescribeInstances")["Reservations"][0]["Instances"][0][member]
 
 
 def test_a_backup_names_the_cell(tree):

@@ -57,13 +57,13 @@ def test_a_vpc_with_an_instance_is_built_and_removed(account):
     account.wait_for_volume(volume, "in-use")
     shown = account.instance(id)
     assert (shown["PublicIpAddress"], shown["InstanceType"]) == (address["PublicIp"], "t3.nano")
-    assert [one["DeviceName"] for one in shown["BlockDeviceMappings"]] == ["/dev/sdf"]
+    assert [one["DeviceName"] for one in shown["BlockDeviceMappings"]] == ["/dev/vda", "/dev/sdf"]
     assert error_of(ec2.delete_volume, VolumeId=volume) == "VolumeInUse"
     assert error_of(ec2.delete_subnet, SubnetId=subnet["SubnetId"]) == "DependencyViolation"
     assert error_of(ec2.delete_security_group, GroupId=group) == "DependencyViolation"
     assert error_of(ec2.delete_vpc, VpcId=vpc) == "DependencyViolation"
 
-    wait_until(lambda: account.instance(id)["BlockDeviceMappings"][0]["Ebs"]["Status"] == "attached", "attached")
+    wait_until(lambda: account.instance(id)["BlockDeviceMappings"][1]["Ebs"]["Status"] == "attached", "attached")
     ec2.stop_instances(InstanceIds=[id])
     account.wait(id, "stopped")
     ec2.modify_instance_attribute(InstanceId=id, InstanceType={"Value": "t3.micro"})

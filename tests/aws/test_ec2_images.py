@@ -8,6 +8,7 @@ from tests.aws.clouds import error_of
 from tests.waiting import wait_until
 
 ROOT = "/dev/vda"
+LOCAL_ROOT = (ROOT, "", 8, "standard", True)
 
 
 def mapping(name, **ebs):
@@ -71,7 +72,7 @@ def test_an_image_has_every_volume_under_its_name_and_in_its_order(account, root
     [stored] = account.openstack.get("image", "/images", name="saved")["images"]
     assert bool(stored["size"]) != bool(root)
     assert disks_of_instance(account, running(account, ImageId=image)) == [
-        *[(ROOT, disks[ROOT].get("SnapshotId"), 9, "standard", True)] * len(root),
+        (ROOT, disks[ROOT]["SnapshotId"], 9, "standard", True) if root else LOCAL_ROOT,
         ("/dev/sdh", disks["/dev/sdh"]["SnapshotId"], 1, "gp3", True),
         ("/dev/sdf", disks["/dev/sdf"]["SnapshotId"], 2, "standard", False),
     ]
@@ -88,7 +89,7 @@ def test_the_mappings_of_a_launch_change_only_what_they_give(account, root):
         ("/dev/sdg", disks["/dev/sdg"]["SnapshotId"], 1, "gp3", False),
         ("/dev/sdb", "", 3, "standard", True),
     ]
-    for wrong in ([without(ROOT)], [mapping("/dev/sdc")], [mapping(ROOT), mapping("/dev/xvda")]):
+    for wrong in ([without(ROOT)], [mapping("/dev/sdc", VolumeType="gp3")], [mapping(ROOT), mapping("/dev/xvda")]):
         assert error_of(account.run, ImageId=image, BlockDeviceMappings=wrong) == "InvalidBlockDeviceMapping"
 
 
@@ -113,6 +114,7 @@ def test_the_mappings_of_a_new_image_change_only_what_they_give(account):
     )
     image, second = create_image(account, source, *changes, name="second")
     assert disks_of_instance(account, running(account, ImageId=image)) == [
+        LOCAL_ROOT,
         ("/dev/sdg", second["/dev/sdg"]["SnapshotId"], 2, "gp3", False),
         ("/dev/sdb", snapshot, 1, "standard", True),
     ]
@@ -131,7 +133,9 @@ def test_a_snapshot_is_kept_until_its_last_image_is_deregistered(account):
     listed = [mapping("/dev/xvda", SnapshotId=root, VolumeType="gp3"), without("/dev/sdb")]
     registered = ec2.register_image(Name="root", RootDeviceName="/dev/xvda", BlockDeviceMappings=listed)["ImageId"]
     assert disks_of_image(account, copy) == disks
-    assert disks_of_image(account, registered) == {ROOT: disks[ROOT] | {"VolumeType": "gp3"}}
+    assert disks_of_image(account, registered) == {
+        ROOT: disks[ROOT] | {"VolumeType": "gp3", "Iops": 3000, "Throughput": 125}
+    }
     with pytest.raises(Exception, match=rf"InvalidSnapshot\.InUse.*{created}, {copy}$"):
         ec2.delete_snapshot(SnapshotId=data)
 
@@ -168,7 +172,7 @@ def test_another_project_gets_no_volume_from_a_public_image(cloud, account):
         error_of(stranger.ec2.copy_image, Name="copy", SourceImageId=image, SourceRegion="us-east-1")
         == "InvalidRequest"
     )
-    assert disks_of_instance(stranger, running(stranger, without("/dev/sdf"), ImageId=image)) == []
+    assert disks_of_instance(stranger, running(stranger, without("/dev/sdf"), ImageId=image)) == [LOCAL_ROOT]
 
 
 def test_the_compute_api_boots_rebuilds_and_rescues_with_an_image_that_has_data_volumes(account):

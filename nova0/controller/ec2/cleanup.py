@@ -11,7 +11,7 @@ from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import KeypairRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Store
-from nova0.controller.ec2 import kinds
+from nova0.controller.ec2 import kinds, root_disks
 from nova0.controller.ec2.account import BATCH, Account
 from nova0.controller.ec2.tables import RecordRow
 
@@ -36,7 +36,8 @@ def _stale(project_id: str) -> list[str]:
             keys = KeypairRow.where("user_id = ?", account.record(row.id).data.get("user"))
             is_needed = row.id in map(kinds.key_pair_id, keys)
         else:
-            is_needed = account.find(kinds.BY_PREFIX[row.kind], row.id) is not None
+            kind = root_disks.kind_of(account, row.id)
+            is_needed = kind is None or account.find(kind, row.id) is not None
         if not is_needed:
             stale.append(row.id)
     return stale

@@ -9,14 +9,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from nova0.controller.db.image_tables import ImageRow
-from nova0.controller.ec2 import kinds
+from nova0.controller.ec2 import kinds, volume_settings
 from nova0.controller.ec2.account import Account, Item
 from nova0.controller.errors import AwsError
 from nova0.controller.servers import block_devices
 
 ROOT_DEVICE = "/dev/vda"
 ROOT_NAMES = (ROOT_DEVICE, "/dev/xvda", "/dev/sda1", "/dev/sda")
-NAME, TYPE = "ec2_device_name", "ec2_volume_type"
+NAME, TYPE, SPEEDS = "ec2_device_name", "ec2_volume_type", "ec2_speeds"
+EBS_MEMBERS = " ".join(["DeleteOnTermination Encrypted SnapshotId VolumeSize VolumeType", *volume_settings.SPEEDS])
 
 
 def is_root(mapping: Item) -> bool:
@@ -27,8 +28,23 @@ def name_of(mapping: Item) -> str:
     return ROOT_DEVICE if is_root(mapping) else str(mapping.get(NAME) or mapping.get("device_name") or "")
 
 
-def type_of(mapping: Item) -> str:
-    return str(mapping.get(TYPE) or "standard")
+def snapshot_of(mapping: Item) -> str:
+    return kinds.SNAPSHOT.id_of(str(mapping["snapshot_id"])) if mapping.get("snapshot_id") else ""
+
+
+def settings_of(mapping: Item) -> Item:
+    speeds = volume_settings.speeds_in(mapping[SPEEDS]) if isinstance(mapping.get(SPEEDS), dict) else {}
+    return volume_settings.defaults(str(mapping.get(TYPE) or "standard")) | speeds
+
+
+def settings_keys(settings: Item) -> Item:
+    """Return the keys under which a mapping stores a volume's settings."""
+    return {TYPE: settings["VolumeType"], SPEEDS: volume_settings.speeds_in(settings)}
+
+
+def local_root(account: Account, image_id: str) -> Item:
+    """Return the mapping of an image's own data. It is in the record, so that images of instances do not inherit it."""
+    return dict(account.record(image_id).data.get("root", {}))
 
 
 def images_using(account: Account, key: str, uuid: str) -> list[str]:
@@ -37,10 +53,12 @@ def images_using(account: Account, key: str, uuid: str) -> list[str]:
     Images of other projects do not count, because anybody could prevent a deletion by naming the ID in an image.
     """
     rows = ImageRow.where("owner = ? AND deleted_at IS NULL ORDER BY created_at, id", account.project_id)
+    images = {kinds.image_id(account, row.id, kinds.image_prefix(row)): row for row in rows}
+    account.preload(images)
     return [
-        kinds.image_id(account, row.id, kinds.image_prefix(row))
-        for row in rows
-        if any(one[key] == uuid for one in block_devices.listed_in(row, key))
+        id
+        for id, row in images.items()
+        if any(one.get(key) == uuid for one in (local_root(account, id), *block_devices.listed_in(row, key)))
     ]
 
 

@@ -8,11 +8,12 @@ from dataclasses import replace
 
 from nova0.controller.caller import Caller
 from nova0.controller.db.base_table import now
+from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.ec2 import image_mappings, instance_types, kinds, transaction
 from nova0.controller.ec2.account import Account, Item, bad_combination, missing, unsupported
-from nova0.controller.ec2.actions import regions, tags, volumes
+from nova0.controller.ec2.actions import regions, snapshots, tags
 from nova0.controller.ec2.filters import Query
 from nova0.controller.ec2.kinds import IMAGE
 from nova0.controller.ec2.registry import action
@@ -26,14 +27,18 @@ ROOT_DEVICE = image_mappings.ROOT_DEVICE
 PROVIDER = "amazon"  # Public images have this owner alias, so that the usual searches find them.
 IMPORT_START_S = 60  # An import that has not begun after this time was interrupted.
 _UPDATE = "image PATCH /images/{id}"
-_FILTERS = (
-    "image-id name description architecture creation-date image-type owner-id state platform root-device-name "
-    "root-device-type virtualization-type hypervisor kernel-id ramdisk-id is-public=Public owner-alias=ImageOwnerAlias "
-    "block-device-mapping.device-name=BlockDeviceMappings.DeviceName "
-    "block-device-mapping.snapshot-id=BlockDeviceMappings.Ebs.SnapshotId "
-    "block-device-mapping.volume-size=BlockDeviceMappings.Ebs.VolumeSize "
-    "block-device-mapping.volume-type=BlockDeviceMappings.Ebs.VolumeType"
+_FILTERS = "is-public=Public owner-alias=ImageOwnerAlias manifest-location=ImageLocation"
+_PLAIN_ATTRIBUTES = (
+    "BootMode",
+    "DeregistrationProtection",
+    "ImdsSupport",
+    "LastLaunchedTime",
+    "SriovNetSupport",
+    "TpmSupport",
+    "UefiData",
 )
+BOOT_MODES = {"bios": "legacy-bios", "uefi": "uefi"}
+ENA, SRIOV = "ec2_ena_support", "ec2_sriov_net_support"  # These image properties have no effect.
 
 
 @action(fixed={"IncludeDeprecated": (True,)})
@@ -59,7 +64,7 @@ def describe_images(
 @action("image DELETE /images/{id}")
 def deregister_image(account: Account, image_id: str, delete_associated_snapshots: bool = False) -> Item:
     row, result = _owned(account, image_id), dict[str, object](Return=True)
-    uuids = dict.fromkeys(one["snapshot_id"] for one in block_devices.listed_in(row))
+    ids = dict.fromkeys(one["Ebs"]["SnapshotId"] for one in _mappings(account, image_id, row))
 
     def finish(caller: Caller) -> None:
         service.delete(caller, row.id)  # It also removes the file.
@@ -67,7 +72,7 @@ def deregister_image(account: Account, image_id: str, delete_associated_snapshot
             # A role that policy_file allows to delete images may not delete snapshots for that reason alone.
             context = replace(caller.context, roles=caller.who.effective_roles - {"admin"})
             caller = replace(caller, context=context, policy_applied=False)
-            result["DeleteSnapshotResults"] = [_delete_snapshot(caller, kinds.SNAPSHOT.id_of(one)) for one in uuids]
+            result["DeleteSnapshotResults"] = [_delete_snapshot(caller, id) for id in ids if id]
 
     account.after_commit.append(finish)
     return result
@@ -77,18 +82,20 @@ def _delete_snapshot(caller: Caller, id: str) -> Item:
     """Delete a snapshot of a deregistered image unless another image needs it, and return the outcome."""
     code = "success"
     try:
-        transaction.run(caller, "", lambda account: volumes.delete_snapshot(account, id), write=True)
+        transaction.run(caller, "", lambda account: snapshots.delete_snapshot(account, id), write=True)
     except StoreUnavailable:
         code = "internal-error"
     except ApiError as error:
         failure = "missing-permissions" if error.code == 403 else "client-error"
-        code = "skipped" if error.kind == volumes.SNAPSHOT_IN_USE else failure
+        code = "skipped" if error.kind == snapshots.IN_USE else failure
     return {"SnapshotId": id, "ReturnCode": code}
 
 
 @action()
 def describe_image_attribute(account: Account, image_id: str, attribute: str) -> Item:
-    item = _describe(account, image_id, account.get(IMAGE, image_id))
+    item = _describe(account, image_id, row := account.get(IMAGE, image_id))
+    for newest in InstanceRow.where("image_id = ? ORDER BY id DESC LIMIT 1", row.id, names=("created_at",)):
+        item["LastLaunchedTime"] = timestamp(newest.created_at)
     values: dict[str, Item] = {
         "description": {"Description": {"Value": item["Description"]}},
         "kernel": {"KernelId": item["KernelId"] and {"Value": item["KernelId"]}},
@@ -97,6 +104,8 @@ def describe_image_attribute(account: Account, image_id: str, attribute: str) ->
         "blockDeviceMapping": {"BlockDeviceMappings": item["BlockDeviceMappings"]},
         "productCodes": {"ProductCodes": []},
     }
+    for name in _PLAIN_ATTRIBUTES:
+        values[name[0].lower() + name[1:]] = {name: {"Value": item.get(name)}}
     if attribute not in values:
         raise _unknown(attribute)
     _owned(account, image_id)
@@ -153,6 +162,26 @@ def architecture(properties: dict[str, str]) -> str:
     return regions.ARCHITECTURES.get(name, name)
 
 
+def platform(properties: dict[str, str]) -> Item:
+    """Return the members that an image and its instances have in common."""
+    is_windows = properties.get("os_type") == "windows"
+    return {
+        "Architecture": architecture(properties),
+        "BootMode": BOOT_MODES.get(properties.get("hw_firmware_type", "")),
+        "Hypervisor": "xen",  # AWS reports this value for its KVM-based hypervisor too.
+        "Platform": "windows" if is_windows else None,
+        "PlatformDetails": "Windows" if is_windows else "Linux/UNIX",
+        "ProductCodes": [],
+        "TpmSupport": "v2.0" if properties.get("hw_tpm_version") == "2.0" else None,
+        "UsageOperation": "RunInstances:0002" if is_windows else "RunInstances",
+        "VirtualizationType": "hvm",
+    }
+
+
+def network_support(properties: dict[str, str]) -> Item:
+    return {"EnaSupport": properties.get(ENA) != "False", "SriovNetSupport": properties.get(SRIOV) or None}
+
+
 def part_id(account: Account, uuid: str | None, prefix: str) -> str | None:
     """Return the ID of a kernel or a ramdisk."""
     return kinds.image_id(account, uuid, prefix) if uuid and uuid != "nokernel" else None
@@ -194,37 +223,37 @@ def _describe(account: Account, id: str, row: ImageRow) -> Item:
         "ImageOwnerAlias": PROVIDER if row.visibility == "public" else None,
         "Public": row.visibility in ("public", "community"),
         "CreationDate": timestamp(row.created_at),
-        "Architecture": architecture(row.properties),
-        "Platform": "windows" if row.properties.get("os_type") == "windows" else None,
+        **platform(row.properties),
+        **network_support(row.properties),
+        **record.data.get("origin", {}),
+        "DeregistrationProtection": "enabled-without-cooldown" if row.protected else "disabled",
         "KernelId": part_id(account, row.properties.get("kernel_id"), "aki"),
         "RamdiskId": part_id(account, row.properties.get("ramdisk_id"), "ari"),
         "RootDeviceType": "ebs",
         "RootDeviceName": ROOT_DEVICE,
-        "BlockDeviceMappings": _mappings(row),
-        "VirtualizationType": "hvm",
+        "BlockDeviceMappings": _mappings(account, id, row),
         "Tags": tags.shown(account, id),
     }
 
 
-def _mappings(row: ImageRow) -> list[Item]:
-    """Return the image's block device mappings, the root first. A local root disk has no snapshot."""
+def _mappings(account: Account, id: str, row: ImageRow) -> list[Item]:
+    """Return the image's block device mappings, the root first. Its own data has a snapshot only if it is from one."""
     listed = sorted(block_devices.listed_in(row), key=lambda one: not image_mappings.is_root(one))
-    disks: list[tuple[str, Item]] = [
-        (
-            image_mappings.name_of(one),
-            {
-                "SnapshotId": kinds.SNAPSHOT.id_of(one["snapshot_id"]),
-                "VolumeSize": _number(one.get("volume_size")),
-                "VolumeType": image_mappings.type_of(one),
-                "DeleteOnTermination": bool(one.get("delete_on_termination")),
-            },
-        )
-        for one in listed
-    ]
     if not (listed and image_mappings.is_root(listed[0])):
         size_gb = max(root_gb(row), instance_types.MIN_ROOT_GB)
-        disks.insert(0, (ROOT_DEVICE, {"VolumeSize": size_gb, "VolumeType": "standard", "DeleteOnTermination": True}))
-    return [{"DeviceName": name, "Ebs": ebs | {"Encrypted": False}} for name, ebs in disks]
+        root = {"boot_index": 0, "volume_size": size_gb, "delete_on_termination": True}
+        listed.insert(0, root | image_mappings.local_root(account, id))
+    return [{"DeviceName": image_mappings.name_of(one), "Ebs": _ebs(account, one)} for one in listed]
+
+
+def _ebs(account: Account, mapping: Item) -> Item:
+    id = image_mappings.snapshot_of(mapping)
+    return image_mappings.settings_of(mapping) | {
+        "SnapshotId": id or None,
+        "VolumeSize": _number(mapping.get("volume_size")),
+        "DeleteOnTermination": bool(mapping.get("delete_on_termination")),
+        "Encrypted": bool(id) and snapshots.is_encrypted(account.all(kinds.SNAPSHOT).get(id)),
+    }
 
 
 def _number(value: object) -> int | None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 from collections.abc import Sequence
 from typing import Any
 
@@ -9,10 +10,9 @@ from nova0.controller.compute import create
 from nova0.controller.compute.service import server_actions, server_volumes, servers
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import PortRow
-from nova0.controller.ec2 import image_mappings, instance_types, kinds, transaction
+from nova0.controller.ec2 import image_mappings, instance_types, kinds, root_disks, transaction, transitions
 from nova0.controller.ec2.account import Account, Item, bad_combination, invalid, missing, unsupported
-from nova0.controller.ec2.actions import instances, interfaces, volumes
-from nova0.controller.ec2.filters import Query
+from nova0.controller.ec2.actions import instance_settings, instances, interfaces, volumes
 from nova0.controller.ec2.kinds import INSTANCE
 from nova0.controller.ec2.registry import action
 from nova0.controller.errors import AwsError
@@ -22,8 +22,9 @@ from nova0.controller.servers.instances import require_local
 from nova0.controller.volume import attachments
 
 MAX_USER_DATA_BYTES = 16 << 10
-_BOOLEANS = ("disableApiTermination", "disableApiStop", "sourceDestCheck")
-_TEXTS = ("instanceType", "instanceInitiatedShutdownBehavior")
+_BOOLEANS = ("disableApiTermination", "disableApiStop", "sourceDestCheck", "ebsOptimized", "enaSupport")
+_TEXTS = ("instanceType", "instanceInitiatedShutdownBehavior", "sriovNetSupport", "userData")
+_SETTINGS = {"ebsOptimized": "EbsOptimized", "enaSupport": "EnaSupport", "sriovNetSupport": "SriovNetSupport"}
 
 
 @action()
@@ -40,7 +41,8 @@ def describe_instance_attribute(account: Account, instance_id: str, attribute: s
         "productCodes": ("ProductCodes", []),
         "disableApiStop": ("DisableApiStop", account.record(instance_id).data.get("stop_protected", False)),
         "disableApiTermination": ("DisableApiTermination", spec.deletion_protected),
-        "ebsOptimized": ("EbsOptimized", False),
+        "enclaveOptions": ("EnclaveOptions", item["EnclaveOptions"]),
+        **{name: (member, item[member]) for name, member in _SETTINGS.items()},
         "instanceInitiatedShutdownBehavior": (
             "InstanceInitiatedShutdownBehavior",
             "terminate" if spec.delete_on_shutdown else "stop",
@@ -57,7 +59,7 @@ def describe_instance_attribute(account: Account, instance_id: str, attribute: s
     if attribute == "userData":  # Like the Compute API, this keeps secrets in user data from readers.
         account.caller.authorized("", "member")
     member, value = values[attribute]
-    return {"InstanceId": instance_id, member: value if isinstance(value, list) else {"Value": value}}
+    return {"InstanceId": instance_id, member: value if isinstance(value, list | dict) else {"Value": value}}
 
 
 @action(members={"BlockDeviceMappings": "DeviceName Ebs"})
@@ -73,13 +75,21 @@ def modify_instance_attribute(
     instance_initiated_shutdown_behavior: Item | None = None,
     instance_type: Item | None = None,
     source_dest_check: Item | None = None,
+    ebs_optimized: Item | None = None,
+    ena_support: Item | None = None,
+    sriov_net_support: Item | None = None,
+    user_data: Item | None = None,
 ) -> None:
     wrapped = (
         disable_api_termination,
         disable_api_stop,
         source_dest_check,
+        ebs_optimized,
+        ena_support,
         instance_type,
         instance_initiated_shutdown_behavior,
+        sriov_net_support,
+        None if user_data is None else {"Value": base64.b64encode(user_data.get("Value", b"")).decode()},
     )
     given = [(name, one["Value"]) for name, one in zip(_BOOLEANS + _TEXTS, wrapped, strict=True) if one]
     given += [(name, one) for name, one in (("groupSet", groups), ("blockDeviceMapping", block_device_mappings)) if one]
@@ -89,7 +99,18 @@ def modify_instance_attribute(
         raise bad_combination("Specify exactly one attribute.")
     [(name, new)], row = given, account.get(INSTANCE, instance_id)
     preconditions.check("update", preconditions.UPDATE, row, account.caller.context)
-    if name == "disableApiTermination":
+    with transitions.state_errors(row):
+        _modify(account, instance_id, row, name, new)
+
+
+def _modify(account: Account, instance_id: str, row: InstanceRow, name: str, new: Any) -> None:
+    if name in ("instanceType", "userData") and instances.state_of(row) != "stopped":
+        raise AwsError("IncorrectInstanceState", f"The instance '{instance_id}' is not in the 'stopped' state.")
+    if name in _SETTINGS:
+        instance_settings.change(account, instance_id, {_SETTINGS[name]: new})
+    elif name == "userData":
+        servers.set_user_data(account.caller, row.uuid, checked_user_data(new))
+    elif name == "disableApiTermination":
         servers.set_deletion_rules(account.caller, row.uuid, deletion_protected=new)
     elif name == "instanceInitiatedShutdownBehavior":
         servers.set_deletion_rules(account.caller, row.uuid, delete_on_shutdown=terminates(new))
@@ -110,13 +131,6 @@ def reset_instance_attribute(account: Account, instance_id: str, attribute: str)
     if attribute != "sourceDestCheck":
         raise _unknown(attribute)
     interfaces.set_source_check(account, _only_port(account.get(INSTANCE, instance_id)), True)
-
-
-@action()
-def describe_instance_credit_specifications(account: Account, query: Query, instance_ids: Sequence[str] = ()) -> Item:
-    """Report unlimited credits, because nova0 never throttles a CPU."""
-    items = {id: {"InstanceId": id, "CpuCredits": "unlimited"} for id in account.select(INSTANCE, instance_ids)}
-    return query.page("InstanceCreditSpecifications", items, "instance-id", tags="")
 
 
 @action()
@@ -151,12 +165,10 @@ def _parsed(attribute: str, value: str | None) -> Any:
 
 def _resize(account: Account, row: InstanceRow, name: str) -> None:
     id = kinds.instance_id(row)
-    if instances.state_of(row) != "stopped":
-        raise AwsError("IncorrectInstanceState", f"The instance '{id}' is not in the 'stopped' state.")
     flavor = instance_types.flavor_for(account, name, row.spec.flavor.root_gb)
     account.save(id, types={row.flavor_id: instance_types.of(account, row), flavor.flavor_id: name})
     if flavor.flavor_id != row.flavor_id:
-        server_actions.resize(account.caller, row.uuid, flavor.flavor_id, confirm=True)
+        server_actions.resize(account.caller, row.uuid, flavor.flavor_id, confirm=True, keep_root_size=True)
         account.after_commit.append(lambda caller: transaction.wait_for_server(caller, row.uuid))
 
 
@@ -166,6 +178,11 @@ def _update_mappings(account: Account, row: InstanceRow, mappings: Sequence[Item
         if "NoDevice" in mapping:
             raise unsupported("NoDevice for an existing instance: use DetachVolume")
         found, ebs = attached.get(name), mapping.get("Ebs", {})
+        local_id = root_disks.id_of(row) if name == image_mappings.ROOT_DEVICE else None
+        if local_id and ebs.get("VolumeId", local_id) == local_id:
+            if not ebs.get("DeleteOnTermination", True):
+                raise root_disks.refusal("DeleteOnTermination=false")
+            continue
         if found is None or ebs.get("VolumeId") not in (None, kinds.VOLUME.id_of(found.volume_id)):
             raise AwsError(
                 "InvalidInstanceAttributeValue", f"No such volume is attached at {mapping.get('DeviceName')}."

@@ -12,9 +12,18 @@ from nova0.controller.compute.service import server_actions, servers
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import PortRow
-from nova0.controller.ec2 import instance_types, kinds, zones
+from nova0.controller.ec2 import instance_types, kinds, transitions, zones
 from nova0.controller.ec2.account import Account, Item, rows_in
-from nova0.controller.ec2.actions import images, instance_profiles, interfaces, metadata_options, tags, volumes
+from nova0.controller.ec2.actions import (
+    images,
+    instance_profiles,
+    instance_settings,
+    interfaces,
+    metadata_options,
+    snapshots,
+    tags,
+    volumes,
+)
 from nova0.controller.ec2.filters import Query
 from nova0.controller.ec2.kinds import INSTANCE
 from nova0.controller.ec2.registry import action
@@ -39,22 +48,25 @@ _STARTS: dict[str, Callable[[Caller, str], Any]] = {
     VmState.SHELVED: server_actions.unshelve,
     VmState.SHELVED_OFFLOADED: server_actions.unshelve,
 }
-_FILTERS = (
-    "instance-id instance-type image-id key-name client-token architecture launch-time private-ip-address vpc-id "
-    "private-dns-name subnet-id root-device-name root-device-type source-dest-check reservation-id owner-id "
-    "ip-address=PublicIpAddress dns-name=PublicDnsName launch-index=AmiLaunchIndex instance-state-name=State.Name "
-    "instance-state-code=State.Code availability-zone=Placement.AvailabilityZone group-id=SecurityGroups.GroupId "
-    "group-name=SecurityGroups.GroupName instance.group-id=SecurityGroups.GroupId "
-    "instance.group-name=SecurityGroups.GroupName block-device-mapping.device-name=BlockDeviceMappings.DeviceName "
-    "block-device-mapping.volume-id=BlockDeviceMappings.Ebs.VolumeId "
-    "network-interface.network-interface-id=NetworkInterfaces.NetworkInterfaceId "
-    "network-interface.subnet-id=NetworkInterfaces.SubnetId network-interface.vpc-id=NetworkInterfaces.VpcId "
-    "network-interface.mac-address=NetworkInterfaces.MacAddress "
-    "network-interface.addresses.private-ip-address=NetworkInterfaces.PrivateIpAddresses.PrivateIpAddress"
-)
+_ADDRESSES = "NetworkInterfaces.PrivateIpAddresses"
+_FILTERS = f"""
+    reservation-id owner-id ip-address=PublicIpAddress dns-name=PublicDnsName launch-index=AmiLaunchIndex
+    instance-state-name=State.Name instance-state-code=State.Code reason=StateTransitionReason tenancy=Placement.Tenancy
+    availability-zone=Placement.AvailabilityZone availability-zone-id=Placement.AvailabilityZoneId
+    group-id=SecurityGroups.GroupId group-name=SecurityGroups.GroupName
+    instance.group-id=SecurityGroups.GroupId instance.group-name=SecurityGroups.GroupName
+    network-interface.availability-zone=Placement.AvailabilityZone network-interface.attachment.instance-id=InstanceId
+    network-interface.attachment.instance-owner-id=NetworkInterfaces.OwnerId
+    network-interface.addresses.primary={_ADDRESSES}.Primary
+    network-interface.addresses.private-ip-address={_ADDRESSES}.PrivateIpAddress
+    network-interface.addresses.private-dns-name={_ADDRESSES}.PrivateDnsName
+    network-interface.addresses.association.ip-owner-id={_ADDRESSES}.Association.IpOwnerId
+    network-interface.addresses.association.public-dns-name={_ADDRESSES}.Association.PublicDnsName
+    network-interface.addresses.association.public-ip={_ADDRESSES}.Association.PublicIp
+"""
 
 
-@action()
+@action(fixed=volumes.ALL_RESOURCES)
 def describe_instances(account: Account, query: Query, instance_ids: Sequence[str] = ()) -> Item:
     rows = account.select(INSTANCE, instance_ids)
     items = describe(account, rows)
@@ -67,15 +79,15 @@ def describe_instances(account: Account, query: Query, instance_ids: Sequence[st
     return page | {"Reservations": [reservation(account, id, each) for id, each in reserved.items()]}
 
 
-@action()
+@action(fixed=volumes.ALL_RESOURCES)
 def describe_instance_status(
     account: Account, query: Query, instance_ids: Sequence[str] = (), include_all_instances: bool = False
 ) -> Item:
     """The system check passes if the host or the cell is reachable, and the instance check if the guest runs."""
     rows, result = account.select(INSTANCE, instance_ids), dict[str, Any]()
     placed = {id: zones.shown(account, id, row.availability_zone) for id, row in rows.items()}
-    names = "availability-zone instance-state-name=InstanceState.Name instance-state-code=InstanceState.Code "
-    names += "instance-status.status system-status.status"
+    names = "instance-status.reachability=InstanceStatus.Details.Status "
+    names += "system-status.reachability=SystemStatus.Details.Status"
 
     def check(row: InstanceRow, is_ok: bool) -> Item:
         if state_of(row) != "running":
@@ -114,13 +126,13 @@ def start_instances(account: Account, instance_ids: list[str]) -> Item:
 
 
 @action(f"{ACTION} os-stop", fixed={"Force": (True,)})  # A guest that does not shut down is always powered off.
-def stop_instances(account: Account, instance_ids: list[str]) -> Item:
+def stop_instances(account: Account, instance_ids: list[str], skip_os_shutdown: bool = False) -> Item:
     def stop(row: InstanceRow) -> None:
         if account.record(kinds.instance_id(row)).data.get("stop_protected"):
             raise _protected(row, "stopped", "disableApiStop")
         if state_of(row) not in ("stopping", "stopped"):
             _require(row, "running")
-            server_actions.stop(account.caller, row.uuid)
+            server_actions.stop(account.caller, row.uuid, hard=skip_os_shutdown)
 
     return {"StoppingInstances": _change(account, instance_ids, stop)}
 
@@ -129,7 +141,8 @@ def stop_instances(account: Account, instance_ids: list[str]) -> Item:
 def reboot_instances(account: Account, instance_ids: list[str]) -> None:
     for row in account.select(INSTANCE, instance_ids).values():
         _require(row, "running")
-        server_actions.reboot(account.caller, row.uuid)
+        with transitions.state_errors(row):
+            server_actions.reboot(account.caller, row.uuid)
 
 
 @action("compute DELETE /servers/{id}", fixed={"Force": (True,), "SkipOsShutdown": (True,)})
@@ -138,6 +151,7 @@ def terminate_instances(account: Account, instance_ids: list[str]) -> Item:
         if row.deleted_at is None:
             if row.shown_spec.deletion_protected:
                 raise _protected(row, "terminated", "disableApiTermination")
+            snapshots.refuse_while_copied(account, row)
             servers.delete(account.caller, row.uuid)
 
     return {"TerminatingInstances": _change(account, instance_ids, terminate)}
@@ -195,7 +209,9 @@ def describe(account: Account, rows: dict[str, InstanceRow], ports: list[PortRow
         disks[disk.server_id].append(disk)
     faults = instances.faults_of(row.uuid for row in rows.values() if row.vm_state == VmState.ERROR)
     items = {id: _describe(account, id, row, attached[row.uuid], disks[row.uuid]) for id, row in rows.items()}
+    events = transitions.events_of(row for row in rows.values() if row.launched_at or state_of(row) != "pending")
     for id, row in rows.items():
+        items[id] |= transitions.shown(row, state_of(row), events[row.uuid])
         if fault := faults.get(row.uuid):
             message = privacy.for_caller(account.caller.context, fault.message)
             code = "Server.InsufficientInstanceCapacity" if "No valid host" in message else "Server.InternalError"
@@ -212,42 +228,38 @@ def _describe(account: Account, id: str, row: InstanceRow, nics: list[Item], dis
         "ImageId": kinds.image_id(account, image) if image else "",
         "InstanceType": instance_types.of(account, row),
         "State": _state(row),
-        "StateTransitionReason": "",
-        "LaunchTime": timestamp(row.created_at),
         "AmiLaunchIndex": row.launch_index or 0,
         "ClientToken": data.get("client_token", ""),
         "KeyName": row.key_name,
         "KernelId": images.part_id(account, row.kernel_id, "aki"),
         "RamdiskId": images.part_id(account, row.ramdisk_id, "ari"),
-        "Architecture": images.architecture(spec.image_properties),
-        "VirtualizationType": "hvm",
+        **images.platform(spec.image_properties),
+        **instance_settings.shown(account, id, row),
+        "CurrentInstanceBootMode": images.BOOT_MODES[spec.devices.firmware],
+        "UsageOperationUpdateTime": timestamp(row.created_at),
+        "EnclaveOptions": {"Enabled": False},
+        "HibernationOptions": {"Configured": False},
         "Placement": {
             "AvailabilityZone": zones.shown(account, id, row.availability_zone),
             "GroupName": "",
             "Tenancy": "default",
         },
-        "Monitoring": {"State": "disabled"},
-        "EbsOptimized": False,
-        "CpuOptions": {"CoreCount": row.vcpus, "ThreadsPerCore": 1},
         "MetadataOptions": metadata_options.describe(spec.metadata_options),
         "IamInstanceProfile": instance_profiles.shown(row),
         "RootDeviceType": "ebs",
         "RootDeviceName": images.ROOT_DEVICE,
         "BlockDeviceMappings": [
             {
-                "DeviceName": volumes.device_name(account, row, one),
-                "Ebs": {
-                    "VolumeId": kinds.VOLUME.id_of(one.volume_id),
-                    "Status": volumes.attachment_state(one),
-                    "AttachTime": timestamp(one.attached_at or one.created_at),
-                    "DeleteOnTermination": one.delete_on_termination,
-                },
+                "DeviceName": one["Device"],
+                "Ebs": {name: one[name] for name in ("VolumeId", "AttachTime", "DeleteOnTermination")}
+                | {"Status": one["State"]},
             }
-            for one in sorted(disks, key=lambda one: one.device or "")
+            for one in volumes.attachments_of(account, row, disks)
         ],
         "VpcId": first.get("VpcId"),
         "SubnetId": first.get("SubnetId"),
         "PrivateIpAddress": first.get("PrivateIpAddress"),
+        "Ipv6Address": next((one["Ipv6Address"] for one in first.get("Ipv6Addresses", ())), None),
         "PrivateDnsName": row.hostname if first else "",
         "PublicIpAddress": public.get("PublicIp"),
         "PublicDnsName": public.get("PublicDnsName", ""),
@@ -291,7 +303,8 @@ def _protected(row: InstanceRow, verb: str, attribute: str) -> AwsError:
 def _change(account: Account, ids: list[str], change: Callable[[InstanceRow], None]) -> list[Item]:
     changes = []
     for id, row in account.select(INSTANCE, ids).items():
-        change(row)
+        with transitions.state_errors(row):
+            change(row)
         current = _state(account.get(INSTANCE, id))  # Libcloud takes the first state in the document as the current.
         changes.append({"InstanceId": id, "CurrentState": current, "PreviousState": _state(row)})
     return changes

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from nova0.controller.compute.service import servers
-from nova0.controller.ec2 import kinds
+from nova0.controller.ec2 import kinds, root_disks
 from nova0.controller.ec2.account import Account, Item, Kind, invalid
 from nova0.controller.ec2.filters import Query
 from nova0.controller.ec2.registry import action
@@ -38,7 +38,7 @@ def delete_tags(account: Account, resources: list[str], tags: Sequence[Item] = (
 @action()
 def describe_tags(account: Account, query: Query) -> Item:
     items = {}
-    for kind in set(kinds.BY_PREFIX.values()):
+    for kind in {*kinds.BY_PREFIX.values(), *root_disks.KINDS}:
         for id, row in account.select(kind, ()).items():
             for key, value in of(account, id, row.name if kind in _NAMED else None).items():
                 items[f"{id} {key}"] = {"ResourceId": id, "ResourceType": kind.name, "Key": key, "Value": value}
@@ -102,6 +102,6 @@ def _checked(ids: list[str]) -> list[str]:
 
 
 def _resource(account: Account, id: str) -> tuple[Kind[Any], Any]:
-    if (kind := kinds.BY_PREFIX.get(id.partition("-")[0])) is None:
+    if (kind := root_disks.kind_of(account, id)) is None:
         raise AwsError("InvalidID", f"The ID '{id}' is not valid")
     return kind, account.get(kind, id)
