@@ -15,7 +15,7 @@ from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import once_per_snapshot
 from nova0.controller.hosts import fitting, host_records
-from nova0.controller.network import addresses, allocation, fixed_ips, gateway_ports
+from nova0.controller.network import addresses, allocation, fixed_ips, gateway_ports, restrictions
 from nova0.controller.network.extensions import dns, ipv6, qos
 from nova0.controller.network.groups import Compiler, remote_of
 from nova0.controller.network.physical import segments
@@ -202,6 +202,7 @@ def _common(network: NetworkRow, subnets: list[SubnetRow], rows: list[_Row]) -> 
     tunnels = host_records.tunnel_addresses({there for _, there in active})
     router_ports, routing_hosts = routing_of(network.id)
     names = dns.Names({network.project_id, *(row.project_id for row, _ in active)})
+    restricted = restrictions.of([network.id])
     return NetworkView(
         id=network.id,
         router_ports=router_ports,
@@ -215,6 +216,8 @@ def _common(network: NetworkRow, subnets: list[SubnetRow], rows: list[_Row]) -> 
         gateway_mac=network.gateway_mac,
         mtu=network.mtu,
         domain=names.domain(network),
+        route_tables=restricted.route_tables,
+        serves_dns=restricted.serves_dns,
         neighbours=tuple(
             Neighbour(
                 mac=row.mac,

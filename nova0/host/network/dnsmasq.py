@@ -242,7 +242,7 @@ def _config(view: NetworkView, dhcp: Dhcp, place: Place, upstream: Upstream = _N
     lines = [*_basics(dhcp, place), f"interface={view.leg}", "except-interface=lo", "bind-dynamic"]
     lines += ["no-hosts", "no-resolv", f"addn-hosts={dhcp._names}", "local=/nova0.internal/"]
     lines += [f"local=/{view.domain}/"] if view.domain and view.domain.endswith(".internal") else []
-    lines += upstream.dnsmasq_lines()
+    lines += upstream.dnsmasq_lines() if view.serves_dns else ["port=0"]
     served = [subnet for subnet in view.subnets if subnet.dhcp]
     served6 = [subnet for subnet in view.subnets6 if subnet.mode]
     if served or served6:
@@ -266,7 +266,7 @@ def _config(view: NetworkView, dhcp: Dhcp, place: Place, upstream: Upstream = _N
 def _ranges6(view: NetworkView, subnets: list[Subnet6]) -> list[str]:
     """It advertises itself as a router only where there is one behind it."""
     lifetime = 30 * ADVERTISED_S if any(subnet.cidr in view.routed for subnet in subnets) else 0
-    own = view.segment is None  # the namespace of a provider network has no way to other name servers
+    own = view.serves_dns and view.segment is None  # A provider network's namespace cannot reach other name servers.
     servers = dict.fromkeys(server for subnet in subnets for server in subnet.dns or [subnet.served_from] * own)
     modes = {"slaac": "ra-only", "dhcpv6-stateless": "ra-stateless", "dhcpv6-stateful": "static"}
     lines = ["enable-ra", f"ra-param={view.leg},mtu:{view.mtu},{ADVERTISED_S},{lifetime}"]

@@ -20,6 +20,7 @@ from nova0.objects.fields import (
     Uuid,
     Vni,
 )
+from nova0.objects.network.route_tables import RouteTable
 from nova0.objects.network.topology import Route, RouterPort
 
 UNIQUE_LOCAL = "fc00::/7"
@@ -88,6 +89,7 @@ class RouterView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     gateway: ExternalGateway | None = None
     floating: tuple[FloatingAddress, ...] = ()
     forwardings: tuple[PortForwarding, ...] = ()
+    route_tables: tuple[RouteTable, ...] = ()
 
     @property
     def uplink(self) -> str:

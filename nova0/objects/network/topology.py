@@ -38,6 +38,7 @@ from nova0.objects.fields import (
     Vni,
     Word,
 )
+from nova0.objects.network.route_tables import RouteTable
 
 METADATA, METADATA6 = "169.254.169.254", "fe80::a9fe:a9fe"  # where guests ask
 
@@ -311,6 +312,8 @@ class NetworkView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     router_ports: tuple[RouterPort, ...] = ()
     routing_hosts: tuple[Address, ...] = ()  # tunnel addresses of all hosts that run its routers
     segment: Segment | None = None  # None: it lies in a tunnel
+    route_tables: tuple[RouteTable, ...] = ()  # These apply to the traffic that leaves without a router.
+    serves_dns: bool = True
 
     @property
     def gateways(self) -> tuple[str, ...]:

@@ -38,6 +38,11 @@ def held_by(port_id: str | None) -> list[Held]:
     return [Held._make(row) for row in DATABASE.rows(_HELD.format("= ?"), (port_id,))]
 
 
+def held_in_family(port_id: str, version: int) -> list[Held]:
+    """Return a port's addresses of one IP version, in the order in which they were given."""
+    return [one for one in held_by(port_id) if one.interface.version == version]
+
+
 def held_inside(router_id: str) -> list[Held]:
     """By the interfaces of a router."""
     among = 'IN (SELECT "port_id" FROM "router_interface" WHERE "router_id" = ?)'

@@ -10,6 +10,7 @@ from itertools import groupby
 from nova0.controller.db.network_tables import PortRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.hosts import fitting, host_records
+from nova0.controller.network import restrictions
 from nova0.controller.network.routing import changes, reachability, router_ports
 from nova0.controller.network.routing.tables import FloatingIpRow, RouterRow
 from nova0.objects import fields
@@ -55,6 +56,7 @@ def page_for(host: str, after: str | None) -> RouterViews:
         for one in fitting.each("router", [router_id], str, view):
             routers.append(one)
             left -= EACH + len(one.ports) + len(one.routes) + len(one.floating) + len(one.forwardings)
+            left -= sum(len(table.routes) for table in one.route_tables)
     return RouterViews(routers=tuple(routers))
 
 
@@ -62,12 +64,14 @@ def view(router_id: str) -> RouterView:
     """Of one that exists."""
     row = RouterRow.known("id", router_id)
     floating = FloatingIpRow.where("router_id = ? AND port_id IS NOT NULL ORDER BY address", row.id)
+    ports = _interfaces("router_id", row.id)
     return RouterView(
         id=row.id,
         name=fields.name(row.name),
         generation=row.generation,
         vni=row.vni,
-        ports=_interfaces("router_id", row.id),
+        ports=ports,
+        route_tables=restrictions.of([port.network_id for port in ports], row.id).route_tables,
         routes=tuple(Route(**route) for route in row.routes),
         gateway=_gateway(row) if row.gateway_port_id else None,
         floating=tuple(

@@ -14,6 +14,7 @@ from typing import Literal, NoReturn
 from nova0.controller.network.trace import rules
 from nova0.controller.network.trace.model import Model
 from nova0.controller.network.trace.rules import Packet, within
+from nova0.objects.network.route_tables import ExternalRoute, route_between
 from nova0.objects.network.routers import UNIQUE_LOCAL, Ipv6Gateway, RouterView
 from nova0.objects.network.topology import METADATA, METADATA6, NetworkView, Port, Subnet, Subnet6
 
@@ -264,10 +265,22 @@ class _Walk:
             self._drop("router", f"{name} has no route to {packet.destination}", remedy)
         return self._out(router)
 
+    def _check_route(self, view: RouterView | NetworkView, *, is_inbound: bool = False) -> ExternalRoute | None:
+        """Drop a packet that its subnet's route table forbids. Return its route, or None if no table applies."""
+        ends = self.packet.source, self.packet.destination
+        inside, outside = reversed(ends) if is_inbound else ends
+        route = route_between(view.route_tables, inside, outside.partition("/")[0])
+        if route and (route.access == "none" or (is_inbound and route.access == "outbound")):
+            text = f"the VPC route table of {inside} allows no connection {'from' if is_inbound else 'to'} {outside}"
+            self._drop("router", text, "add a route to a gateway with `aws ec2 create-route`")
+        return route
+
     def _out(self, router: RouterView) -> Port | None:
         gateway, source, name = router.gateway, self.packet.source, _name(router)
         assert gateway is not None
         floating = next((one for one in router.floating if one.fixed == source), None)
+        if (route := self._check_route(router)) and route.source:
+            floating = next(one for one in router.floating if one.address == route.source)
         if floating is None or floating.host != self.host:
             self._to_holder(router)
         if floating is None and not gateway.snat:
@@ -284,13 +297,13 @@ class _Walk:
         return self._leave(by_host=not gateway.on_link)
 
     def _out6(self, router: RouterView, gateway: Ipv6Gateway) -> None:
-        packet, model = self.packet, self.model
+        packet, model, route = self.packet, self.model, self._check_route(router)
         self._to_holder(router)
         if (packet.protocol, packet.port) == (UDP, 4789):
             self._drop("nat", "outbound traffic to UDP port 4789 (VXLAN) is blocked")
         if model.shows_hosts and packet.destination in gateway.host_addresses and model.guest_nat(self.host) != "all":
             self._drop("nat", "guest traffic to the cluster's machines is blocked", "set guest_nat=all on the host")
-        if gateway.snat and within(packet.source, [UNIQUE_LOCAL]):
+        if (gateway.snat or route) and within(packet.source, [UNIQUE_LOCAL]):
             self._hop("nat", f"{_name(router)} translates the source to {gateway.address.partition('/')[0]}")
         else:
             self._hop("router", f"the source stays {packet.source}, so the upstream router needs a route to it")
@@ -317,6 +330,7 @@ class _Walk:
             self._drop(
                 "gateway", "the subnet has no router, and the host blocks outbound traffic (guest_nat=none)", remedy
             )
+        self._check_route(view)
         self._hop("gateway", f"the subnet has no router: network {view.name} forwards the packet to the host")
         return self._leave(by_host=True)
 
@@ -379,6 +393,7 @@ class _Walk:
         else:
             remedy = "see `openstack floating ip port forwarding create --help`"
             self._drop("nat", f"{name} owns {packet.destination}, but has no matching port forwarding", remedy)
+        self._check_route(router, is_inbound=True)
         self._came_in_by = router.id
         return self._route(router.id)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from nova0.host.network.firewall import route_tables
 from nova0.host.network.firewall.nft import Ruleset, Set, Table, any_of, hook, ranges
 from nova0.host.network.firewall.packets import LINK_LOCAL, VXLAN_PORT
 from nova0.objects.network.routers import UNIQUE_LOCAL, Ipv6Gateway, RouterView
@@ -44,6 +45,7 @@ def of_gateway(view: NetworkView) -> Ruleset:
         "forward": [hook("filter", "forward", "filter", "drop"), *routed, _ANSWERS, *out],
         "postrouting": [hook("nat", "postrouting", "srcnat"), 'oifname "up" masquerade'],
     }
+    chains |= route_tables.filters(view.route_tables, {view.leg: view.id}, ["up"])
     return {"inet": Table(chains=chains)}
 
 
@@ -63,6 +65,8 @@ def of_router(view: RouterView, inside: str | None, protect_hosts: bool = True) 
             'iifname "transit" oifname != "up" drop',
         ],
     }
+    networks = {port.leg: port.network_id for port in view.ports}
+    chains |= route_tables.filters(view.route_tables, networks, ["up", "transit", EXTERNAL6])
     if view.gateway is None or inside is None:
         chains["forward"].append(f"ip saddr {LINK_LOCAL} drop")
         return {"inet": Table(chains=chains)}
@@ -105,6 +109,12 @@ def of_router(view: RouterView, inside: str | None, protect_hosts: bool = True) 
         'oifname "up" snat ip to ip saddr map @outwards',
         *([f'oifname "up" snat ip to {address}'] if view.gateway.snat else []),
     ]
+    if view.route_tables:
+        # A NAT gateway's address is on the router's active host, even for a guest whose own floating IP is here.
+        chains |= route_tables.nat_chains(view.route_tables, "to_active_host", "accept")
+        chains |= route_tables.nat_chains(view.route_tables, "nat_gateways", "snat ip to {}")
+        chains["arriving"].insert(-1, "jump to_active_host")
+        chains["outwards"].insert(1, 'oifname "up" jump nat_gateways')
     table = Table(sets, chains)
     if view.gateway.ipv6:
         _add_ipv6(table, view, view.gateway.ipv6, protect_hosts)
@@ -135,9 +145,11 @@ def _add_ipv6(table: Table, view: RouterView, gateway: Ipv6Gateway, protect_host
         *(["ip6 daddr @hosts6 drop"] if protect_hosts else []),
         "accept",
     ]
+    snat = f"ip6 saddr {UNIQUE_LOCAL} snat ip6 to {gateway.address.partition('/')[0]}"
     if gateway.snat:
-        address = gateway.address.partition("/")[0]
-        table.chains["outwards"].append(f"{outbound} ip6 saddr {UNIQUE_LOCAL} snat ip6 to {address}")
+        table.chains["outwards"].append(f"{outbound} {snat}")
+    elif routed := ranges((one.cidr for one in view.route_tables), 6):  # The router of a VPC has SNAT turned off.
+        table.chains["outwards"].append(f"{outbound} ip6 saddr {any_of(routed)} {snat}")
 
 
 def _map(declaration: str, values: dict[str, str]) -> Set:

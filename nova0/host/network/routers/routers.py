@@ -18,6 +18,7 @@ from nova0.host.network.routers import devices, ipv6
 from nova0.host.network.routers.devices import Devices, Lan, Placed
 from nova0.host.network.routers.election import SILENCE_S, ArpLink, Claim, Election
 from nova0.objects.errors import NetworkError
+from nova0.objects.network.route_tables import ExternalRoute
 from nova0.objects.network.routers import RouterView
 from nova0.objects.network.topology import NetworkView
 from nova0.system import atomic_file
@@ -305,6 +306,8 @@ class Routers:
         for address, fixed, _ in floating[0] ^ floating[1]:
             nft.forget_connections("--orig-src", fixed, inside=inside)
             nft.forget_connections("--orig-dst", address, inside=inside)
+        for cidr in {cidr for cidr, _ in _nat_routes(old) ^ _nat_routes(view)}:
+            nft.forget_connections("--orig-src", cidr, inside=inside)
         ports = {(one.address, one.protocol, one.port) for one in set(old.forwardings) ^ set(view.forwardings)}
         if len(ports) > ONE_BY_ONE:
             for address in {address for address, _, _ in ports}:
@@ -317,6 +320,10 @@ class Routers:
         return Dhcp(self.host, self._gateways.directory / router_id)
 
 
+def _nat_routes(view: RouterView) -> set[tuple[str, ExternalRoute]]:
+    return {(table.cidr, route) for table in view.route_tables for route in table.routes if route.source}
+
+
 def _revisions(placed: Placed) -> list[int]:
     return [network.revision for _, network in placed.legs]
 
@@ -325,7 +332,7 @@ def _same_devices(one: Placed, other: Placed) -> bool:
     """Whether all that differs is in rules, and in the host's routes."""
 
     def shape(placed: Placed) -> object:
-        view = msgspec.structs.replace(placed.view, floating=(), forwardings=(), generation=0, name="")
+        view = msgspec.structs.replace(placed.view, floating=(), forwardings=(), route_tables=(), generation=0, name="")
         return view, [(port, network.mtu) for port, network in placed.legs], placed.pair, placed.lan, placed.holds
 
     return shape(one) == shape(other)
