@@ -182,7 +182,7 @@ def test_roles_and_projects_limit_access(cloud, account):
 def test_bad_requests_get_the_codes_of_aws(cloud, account):
     assert error_of(account.client("ec2", secret_key="wrong").describe_vpcs) == "AuthFailure"
     assert error_of(account.ec2.describe_volumes, VolumeIds=["vol-00000000000000000"]) == "InvalidVolume.NotFound"
-    assert error_of(account.ec2.describe_nat_gateways) == "InvalidAction"
+    assert error_of(account.ec2.create_vpn_gateway, Type="ipsec.1") == "InvalidAction"
     assert error_of(account.run, InstanceType="p5.48xlarge") == "InvalidParameterValue"
     with pytest.raises(Exception, match=r"UnsupportedOperation.*EnclaveOptions"):
         account.run(EnclaveOptions={"Enabled": True})

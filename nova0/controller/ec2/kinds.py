@@ -34,6 +34,10 @@ def instance_id(row: InstanceRow) -> str:
     return f"i-{row.id:08x}"
 
 
+def arn(account: Account, kind: Kind[Any], id: str) -> str:
+    return f"arn:aws:ec2:{account.region}:{account.id}:{kind.name}/{id}"
+
+
 def default_vpc_id(account: Account) -> str:
     return derived_id("vpc", account.project_id)
 
@@ -111,6 +115,11 @@ def _in_vpcs(prefix: str) -> Callable[[Account], dict[str, RecordRow]]:
     }
 
 
+def _nat_gateways(account: Account) -> dict[str, RecordRow]:
+    rows, moment = account.records("nat").items(), now()
+    return {id: row for id, row in rows if row.data.get("deleted_at", moment) > moment - TERMINATED_VISIBLE_S}
+
+
 def _owned(prefix: str, name: str, not_found: str, table: type[T], condition: str = "TRUE", *values: Any) -> Kind[T]:
     """Declare a kind whose rows have a UUID and belong to the project."""
 
@@ -136,6 +145,8 @@ VPC = Kind("vpc", "vpc", "InvalidVpcID.NotFound", _vpcs)
 ROUTE_TABLE = Kind("rtb", "route-table", "InvalidRouteTableID.NotFound", _in_vpcs("rtb"))
 NETWORK_ACL = Kind("acl", "network-acl", "InvalidNetworkAclID.NotFound", _in_vpcs("acl"))
 GATEWAY = Kind("igw", "internet-gateway", "InvalidInternetGatewayID.NotFound", lambda one: one.records("igw"))
+EGRESS_GATEWAY = Kind("eigw", "egress-only-internet-gateway", "InvalidGatewayID.NotFound", _in_vpcs("eigw"))
+NAT_GATEWAY = Kind("nat", "natgateway", "NatGatewayNotFound", _nat_gateways)
 DHCP_OPTIONS = Kind("dopt", "dhcp-options", "InvalidDhcpOptionID.NotFound", lambda one: one.records("dopt"))
 GROUP = _owned("sg", "security-group", "InvalidGroup.NotFound", SecurityGroupRow)
 RULE = _owned("sgr", "security-group-rule", "InvalidSecurityGroupRuleId.NotFound", SecurityGroupRuleRow)
@@ -152,5 +163,5 @@ INTERFACE = _owned(
     "substr(device_owner, 1, 8) != 'network:'",
 )
 _ALL: list[Kind[Any]] = [IMAGE, INSTANCE, KEY_PAIR, SUBNET, VPC, ROUTE_TABLE, NETWORK_ACL, GATEWAY, DHCP_OPTIONS]
-_ALL += [GROUP, RULE, VOLUME, SNAPSHOT, ADDRESS, INTERFACE]
+_ALL += [GROUP, RULE, VOLUME, SNAPSHOT, ADDRESS, INTERFACE, EGRESS_GATEWAY, NAT_GATEWAY]
 BY_PREFIX: dict[str, Kind[Any]] = {kind.prefix: kind for kind in _ALL} | {"aki": IMAGE, "ari": IMAGE, "lt": TEMPLATE}

@@ -4,16 +4,27 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from ipaddress import ip_network
-from typing import Any
+from typing import Any, ClassVar
 
 from nova0.controller.db.network_tables import SecurityGroupRuleRow
-from nova0.controller.ec2.account import Account, Item, invalid
+from nova0.controller.ec2.account import Account, Item, bad_combination, invalid, missing
 from nova0.controller.ec2.kinds import GROUP
 from nova0.controller.network import groups
-from nova0.controller.network.service import rule_checks
+from nova0.controller.network.service import rule_checks, security_group_rules
 
 _NAMES = {1: "icmp", 6: "tcp", 17: "udp", 58: "icmpv6"}
 _ICMP = (1, 58)
+
+
+class RuleSpec(security_group_rules.RuleSpec, kw_only=True):
+    """AWS accepts port 0, which the Network API refuses. packer uses it for a rule that opens nothing."""
+
+    allows_port_0: ClassVar[bool] = True
+
+    @classmethod
+    def like(cls, rule: SecurityGroupRuleRow, **changes: Any) -> RuleSpec:
+        names = ("security_group_id", "description", *rule_checks.MATCH_COLUMNS)
+        return cls(**{name: getattr(rule, name) for name in names} | changes)
 
 
 def traffic(rule: SecurityGroupRuleRow) -> Item:
@@ -51,6 +62,16 @@ def grouped(account: Account, rules: Iterable[SecurityGroupRuleRow]) -> list[Ite
     return list(found.values())
 
 
+def key(columns: dict[str, Any]) -> tuple[Any, ...]:
+    """Identify a rule within its group. The two rules that make up a reference to a group have the same key."""
+    return rule_checks.match_key(columns | ({"ethertype": "IPv4"} if covers_both_versions(columns) else {}))
+
+
+def covers_both_versions(columns: dict[str, Any]) -> bool:
+    """Return whether EC2 applies a rule to IPv4 and IPv6, for which the network service needs two rules."""
+    return bool(columns["remote_group_id"]) and rule_checks.protocol_number(columns["protocol"]) not in _ICMP
+
+
 def attributes(permission: Item) -> dict[str, Any]:
     """Return the protocol and the ports of an IpPermission as the attributes of a rule."""
     protocol = str(permission.get("IpProtocol", "")).lower()
@@ -67,6 +88,15 @@ def attributes(permission: Item) -> dict[str, Any]:
     elif low is None or high is None:
         raise invalid("Invalid value for portRange. Must specify both from and to ports with TCP/UDP.")
     return {"protocol": protocol, "port_range_min": low, "port_range_max": high}
+
+
+def either_range(parameter: str, ipv4: str, ipv6: str) -> str:
+    """Return the CIDR of a request that has one parameter for each IP version."""
+    if not (ipv4 or ipv6):
+        raise missing(parameter)
+    if ipv4 and ipv6:
+        raise bad_combination("Specify either an IPv4 or an IPv6 CIDR block.")
+    return checked_range(ipv4 or ipv6, 4 if ipv4 else 6)
 
 
 def checked_range(text: str, version: int) -> str:

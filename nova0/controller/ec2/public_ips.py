@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
-from nova0.controller.ec2 import kinds
-from nova0.controller.ec2.account import Account
+from nova0.controller.ec2 import kinds, topology
+from nova0.controller.ec2.account import Account, invalid
 from nova0.controller.errors import ApiError, AwsError
 from nova0.controller.network.routing import floating, router_ports
 from nova0.controller.network.routing.candidates import Liveness
@@ -47,19 +47,45 @@ def can_reach(account: Account, subnet: SubnetRow, network_id: str) -> bool:
     return own.project_id == account.project_id and own.physical_network is None and bool(subnet.gateway_ip)
 
 
+def is_egress_only(account: Account, vpc_id: str) -> bool:
+    """Return whether a VPC's router is on the external network only for an egress-only gateway."""
+    if vpc_id == kinds.default_vpc_id(account) or topology.parts(account, kinds.GATEWAY, vpc_id):
+        return False
+    return bool(topology.parts(account, kinds.EGRESS_GATEWAY, vpc_id))
+
+
+def check_border_group(account: Account, name: str) -> None:
+    if name not in ("", account.region):
+        raise invalid(f"The only network border group is {account.region}.")
+
+
 def prepare(account: Account, port: PortRow, network_id: str, fixed_ip: str = "") -> str:
     """Route a port's subnet to an external network, and return the port's address that a floating IP will map to."""
     held = [one for one in router_ports.held_by(port.id) if one.interface.version == 4 and fixed_ip in ("", one.ip)]
     if not held:
         raise AwsError("InvalidParameterValue", f"The network interface has no such IPv4 address {fixed_ip}".strip())
     subnet = SubnetRow.known("id", held[0].subnet_id)
-    if not can_reach(account, subnet, network_id):
-        vpc_id = kinds.vpc_of(account, kinds.SUBNET.id_of(subnet.id))
+    vpc_id = kinds.vpc_of(account, kinds.SUBNET.id_of(subnet.id))
+    if not can_reach(account, subnet, network_id) or is_egress_only(account, vpc_id):
         raise AwsError("Gateway.NotAttached", f"Network {vpc_id} is not attached to any internet gateway")
     if not routers_of(subnet):
         liveness = Liveness.of(account.caller.services.hosts)
         lan.ensure_router(account.caller, port, subnet, NetworkRow.known("id", network_id), liveness)
     return held[0].ip
+
+
+def request(account: Account, port: PortRow, subnet: SubnetRow) -> None:
+    """Give a port an automatic address now, or else when its VPC gets an internet gateway."""
+    vpc_id = kinds.vpc_of(account, kinds.SUBNET.id_of(subnet.id))
+    is_connected = vpc_id == kinds.default_vpc_id(account) or any(one.external_network_id for one in routers_of(subnet))
+    if is_connected and not is_egress_only(account, vpc_id):
+        assign(account, port, network(account).id)
+    else:
+        account.save(kinds.INTERFACE.id_of(port.id), wants_public_ip=vpc_id)
+
+
+def automatic(port: PortRow) -> list[FloatingIpRow]:
+    return FloatingIpRow.where("port_id = ? AND description = ?", port.id, floating.AUTOMATIC)
 
 
 def assign(account: Account, port: PortRow, network_id: str) -> None:

@@ -7,7 +7,7 @@ from ipaddress import IPv4Address
 
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import PortRow
-from nova0.controller.ec2 import kinds, public_ips
+from nova0.controller.ec2 import kinds, public_ips, topology
 from nova0.controller.ec2.account import Account, Item, bad_combination, derived_id, invalid, missing
 from nova0.controller.ec2.actions import tags
 from nova0.controller.ec2.filters import Query
@@ -21,23 +21,25 @@ from nova0.controller.network.service import floating_ips
 from nova0.controller.servers.instances import require_local
 
 _UPDATE = "network PUT /floatingips/{id}"
-_FILTERS = (
-    "allocation-id association-id domain instance-id network-interface-id network-interface-owner-id "
-    "private-ip-address public-ip"
-)
 
 
-@action("network POST /floatingips")
-def allocate_address(account: Account, domain: str = "vpc", tag_specifications: Sequence[Item] = ()) -> Item:
+@action("network POST /floatingips", fixed={"PublicIpv4Pool": ("amazon",)})
+def allocate_address(
+    account: Account, domain: str = "vpc", network_border_group: str = "", tag_specifications: Sequence[Item] = ()
+) -> Item:
     if domain not in ("vpc", "standard"):  # Without EC2-Classic, both mean vpc.
         raise invalid(f"Invalid value '{domain}' for domain.")
+    public_ips.check_border_group(account, network_border_group)
     row = public_ips.allocate(account, public_ips.network(account).id)
     tags.add_requested(account, ADDRESS.id_of(row.id), tag_specifications)
-    return {"AllocationId": ADDRESS.id_of(row.id), "PublicIp": row.address, "Domain": "vpc"}
+    return _summary(account, row)
 
 
 @action("network DELETE /floatingips/{id}")
-def release_address(account: Account, allocation_id: str = "", public_ip: str = "") -> None:
+def release_address(
+    account: Account, allocation_id: str = "", public_ip: str = "", network_border_group: str = ""
+) -> None:
+    public_ips.check_border_group(account, network_border_group)
     row = _get(account, allocation_id, public_ip)
     if public_ip:
         raise invalid("You must specify an allocation id when releasing a VPC elastic IP address")
@@ -60,6 +62,8 @@ def associate_address(
     row, port = _get(account, allocation_id, public_ip), _port(account, instance_id, network_interface_id)
     if row.port_id not in (None, port.id) and not allow_reassociation:
         raise AwsError("Resource.AlreadyAssociated", f"The address is already associated by {association_id_of(row)}.")
+    if row.port_id:
+        topology.unmanaged(PortRow.known("id", row.port_id))
     fixed_ip = public_ips.prepare(account, port, row.network_id, private_ip_address)
     for other in FloatingIpRow.where("port_id = ? AND fixed_ip = ? AND id != ?", port.id, fixed_ip, row.id):
         floating.release(other)
@@ -75,6 +79,7 @@ def disassociate_address(account: Account, association_id: str = "", public_ip: 
             raise AwsError("InvalidAssociationID.NotFound", f"The association ID '{association_id}' does not exist")
     elif not (row := _get(account, "", public_ip)).port_id:
         raise invalid(f"The address {public_ip} is not associated.")
+    topology.unmanaged(PortRow.known("id", row.port_id))
     floating_ips.update(account.caller, row.id, floating_ips.FloatingIpChanges(port_id=None))
 
 
@@ -84,7 +89,7 @@ def describe_addresses(
 ) -> Item:
     named = [ADDRESS.id_of(_by_ip(account, one, "InvalidAddress.NotFound").id) for one in public_ips]
     items = {id: _describe(account, id, row) for id, row in account.select(ADDRESS, [*allocation_ids, *named]).items()}
-    return query.page("Addresses", items, _FILTERS)
+    return query.page("Addresses", items, "domain")
 
 
 @action(fixed={"Attribute": ("domain-name",)})
@@ -119,7 +124,7 @@ def _by_ip(account: Account, address: str, not_found: str) -> FloatingIpRow:
 
 def _port(account: Account, instance_id: str, interface_id: str) -> PortRow:
     if interface_id:
-        return account.get(kinds.INTERFACE, interface_id)
+        return topology.unmanaged(account.get(kinds.INTERFACE, interface_id))
     if not instance_id:
         raise missing("InstanceId")
     if len(ports := server_ports.rows_of(require_local(account.get(kinds.INSTANCE, instance_id)).uuid)) != 1:
@@ -127,8 +132,13 @@ def _port(account: Account, instance_id: str, interface_id: str) -> PortRow:
     return ports[0]
 
 
+def _summary(account: Account, row: FloatingIpRow) -> Item:
+    origin = {"Domain": "vpc", "PublicIpv4Pool": "amazon", "NetworkBorderGroup": account.region}
+    return {"AllocationId": ADDRESS.id_of(row.id), "PublicIp": row.address, **origin}
+
+
 def _describe(account: Account, id: str, row: FloatingIpRow) -> Item:
-    item = {"AllocationId": id, "PublicIp": row.address, "Domain": "vpc", "Tags": tags.shown(account, id)}
+    item = _summary(account, row) | {"Tags": tags.shown(account, id)}
     if not row.port_id:
         return item
     server = InstanceRow.one("uuid", PortRow.known("id", row.port_id).device_id)

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from ipaddress import IPv4Address
 
 from nova0.controller.db.network_tables import PortRow, SubnetRow
-from nova0.controller.ec2 import kinds
+from nova0.controller.ec2 import kinds, topology
 from nova0.controller.ec2.account import Account, Item, in_use, invalid, random_id
 from nova0.controller.ec2.actions import tags
 from nova0.controller.ec2.filters import Query
@@ -57,7 +57,7 @@ def delete_dhcp_options(account: Account, dhcp_options_id: str) -> None:
 @action()
 def describe_dhcp_options(account: Account, query: Query, dhcp_options_ids: Sequence[str] = ()) -> Item:
     items = {id: _describe(account, row) for id, row in account.select(DHCP_OPTIONS, dhcp_options_ids).items()}
-    names = "dhcp-options-id owner-id key=DhcpConfigurations.Key value=DhcpConfigurations.Values.Value"
+    names = "key=DhcpConfigurations.Key value=DhcpConfigurations.Values.Value"
     return query.page("DhcpOptions", items, names)
 
 
@@ -85,8 +85,7 @@ def apply_name_servers(account: Account, vpc_id: str) -> None:
 
 
 def _own_subnets(account: Account, vpc_id: str) -> list[SubnetRow]:
-    rows = account.select(kinds.SUBNET, ()).items()
-    return [row for id, row in rows if kinds.vpc_of(account, id) == vpc_id and row.project_id == account.project_id]
+    return [row for row in topology.subnets_in(account, vpc_id).values() if row.project_id == account.project_id]
 
 
 def name_servers(account: Account, vpc_id: str) -> list[str]:

@@ -6,34 +6,40 @@ from collections import defaultdict
 from collections.abc import Sequence
 
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.db.network_tables import FixedAddressRow, PortRow, SubnetRow
-from nova0.controller.ec2 import kinds, transaction, zones
+from nova0.controller.db.network_tables import FixedAddressRow, PortRow
+from nova0.controller.ec2 import kinds, public_ips, topology, transaction, zones
 from nova0.controller.ec2.account import Account, Item, bad_combination, invalid, missing, rows_in
-from nova0.controller.ec2.actions import addresses, dhcp_options, route_tables, security_groups, tags
+from nova0.controller.ec2.actions import (
+    addresses,
+    dhcp_options,
+    interface_addresses,
+    route_tables,
+    security_groups,
+    tags,
+)
 from nova0.controller.ec2.filters import Query
 from nova0.controller.ec2.kinds import GROUP, INTERFACE, SUBNET
 from nova0.controller.ec2.registry import action
 from nova0.controller.errors import AwsError
 from nova0.controller.formats.times import timestamp
 from nova0.controller.network import server_ports
-from nova0.controller.network.routing import floating, router_ports
+from nova0.controller.network.routing import floating
 from nova0.controller.network.routing.tables import FloatingIpRow
-from nova0.controller.network.service import port_removal, ports, server_interfaces
+from nova0.controller.network.service import floating_ips, port_removal, ports, server_interfaces
 from nova0.controller.network.service.port_specs import PortChanges, PortSpec
 from nova0.controller.servers.instances import require_local
 
-ANY_SOURCE = "0.0.0.0/0"  # This allowed address pair disables the source and destination check.
+ANY_SOURCE = ("0.0.0.0/0", "::/0")  # These allowed address pairs disable the source and destination check.
 UPDATE = "network PUT /ports/{id}"
 _FILTERS = (
-    "network-interface-id subnet-id vpc-id availability-zone description mac-address owner-id status interface-type "
-    "private-ip-address requester-managed source-dest-check group-id=Groups.GroupId group-name=Groups.GroupName "
-    "addresses.private-ip-address=PrivateIpAddresses.PrivateIpAddress attachment.attachment-id attachment.instance-id "
-    "attachment.instance-owner-id attachment.device-index attachment.status attachment.delete-on-termination "
-    "association.public-ip association.allocation-id association.association-id"
+    "group-id=Groups.GroupId group-name=Groups.GroupName addresses.primary=PrivateIpAddresses.Primary "
+    "addresses.private-ip-address=PrivateIpAddresses.PrivateIpAddress "
+    "addresses.association.owner-id=PrivateIpAddresses.Association.IpOwnerId "
+    "addresses.association.public-ip=PrivateIpAddresses.Association.PublicIp"
 )
 
 
-@action("network POST /ports", fixed={"InterfaceType": ("interface",)})
+@action("network POST /ports", members={"Ipv6Addresses": "Ipv6Address"}, fixed={"InterfaceType": ("interface",)})
 def create_network_interface(
     account: Account,
     subnet_id: str,
@@ -42,20 +48,26 @@ def create_network_interface(
     private_ip_address: str = "",
     private_ip_addresses: Sequence[Item] = (),
     secondary_private_ip_address_count: int = 0,
+    ipv6_addresses: Sequence[Item] = (),
+    ipv6_address_count: int | None = None,
     tag_specifications: Sequence[Item] = (),
+    client_token: str = "",
 ) -> Item:
     subnet, vpc_id = account.get(SUBNET, subnet_id), kinds.vpc_of(account, subnet_id)
+    ipv4 = interface_addresses.ipv4(
+        subnet, private_ip_address, private_ip_addresses, secondary_private_ip_address_count
+    )
     spec = PortSpec(
         network_id=subnet.network_id,
         description=description,
         security_groups=security_groups.for_interface(account, vpc_id, groups),
-        fixed_ips=fixed_ips(subnet, private_ip_address, private_ip_addresses, secondary_private_ip_address_count),
+        fixed_ips=ipv4 + interface_addresses.ipv6(account, subnet_id, ipv6_addresses, ipv6_address_count),
         extra_dhcp_opts=dhcp_options.port_options(account, vpc_id) or None,
     )
     [port] = ports.create(account.caller, spec)
     id = INTERFACE.id_of(port.row.id)
     tags.add_requested(account, id, tag_specifications)
-    return {"NetworkInterface": _describe(account, [port.row])[id]}
+    return {"NetworkInterface": _describe(account, [port.row])[id], "ClientToken": client_token or None}
 
 
 @action("network DELETE /ports/{id}")
@@ -69,7 +81,7 @@ def delete_network_interface(account: Account, network_interface_id: str) -> Non
     route_tables.apply(account, vpc_id)
 
 
-@action()
+@action(fixed={"IncludeManagedResources": (True,)})
 def describe_network_interfaces(account: Account, query: Query, network_interface_ids: Sequence[str] = ()) -> Item:
     items = _describe(account, list(account.select(INTERFACE, network_interface_ids).values()))
     return query.page("NetworkInterfaces", items, _FILTERS, tags="TagSet")
@@ -85,7 +97,7 @@ def attach_network_interface(account: Account, network_interface_id: str, instan
     server_interfaces.attach(account.caller, server.uuid, port_id=port.id)
     account.save(network_interface_id, index=(server.uuid, device_index))
     account.after_commit.append(lambda caller: transaction.wait_for_server(caller, server.uuid))
-    return {"AttachmentId": _attachment_id(port)}
+    return {"AttachmentId": _attachment_id(port), "NetworkCardIndex": 0}
 
 
 @action("compute DELETE /servers/{id}/os-interface/{id}", fixed={"Force": (True,)})
@@ -102,8 +114,11 @@ def detach_network_interface(account: Account, attachment_id: str) -> None:
 def describe_network_interface_attribute(account: Account, network_interface_id: str, attribute: str = "") -> Item:
     if not attribute:
         raise bad_combination("No attributes specified.")
-    item = _describe(account, [account.get(INTERFACE, network_interface_id)])[network_interface_id]
-    values = {
+    port = account.get(INTERFACE, network_interface_id)
+    item = _describe(account, [port])[network_interface_id]
+    is_public = public_ips.automatic(port) or account.record(network_interface_id).data.get("wants_public_ip")
+    values: dict[str, Item] = {
+        "associatePublicIpAddress": {"AssociatePublicIpAddress": bool(is_public)},
         "attachment": {"Attachment": item["Attachment"]},
         "description": {"Description": {"Value": item["Description"]}},
         "groupSet": {"Groups": item["Groups"]},
@@ -122,10 +137,14 @@ def modify_network_interface_attribute(
     description: Item | None = None,
     groups: Sequence[str] = (),
     source_dest_check: Item | None = None,
+    associate_public_ip_address: bool | None = None,
 ) -> None:
-    if sum(map(bool, (attachment, description, groups, source_dest_check))) != 1:
+    if (
+        sum(map(bool, (attachment, description, groups, source_dest_check, associate_public_ip_address is not None)))
+        != 1
+    ):
         raise bad_combination("Specify exactly one attribute.")
-    port = account.get(INTERFACE, network_interface_id)
+    port = topology.unmanaged(account.get(INTERFACE, network_interface_id))
     if attachment:
         if len(attachment) < 2:
             raise missing("Attachment.DeleteOnTermination")
@@ -135,51 +154,26 @@ def modify_network_interface_attribute(
         ports.update(account.caller, port.id, PortChanges(description=description["Value"]))
     elif source_dest_check:
         set_source_check(account, port, source_dest_check["Value"])
+    elif associate_public_ip_address is not None:
+        _set_public_ip(account, port, associate_public_ip_address)
     else:
         set_groups(account, port, groups)
 
 
-@action(UPDATE)
-def assign_private_ip_addresses(
-    account: Account,
-    network_interface_id: str,
-    private_ip_addresses: Sequence[str] = (),
-    secondary_private_ip_address_count: int = 0,
-) -> Item:
-    port = account.get(INTERFACE, network_interface_id)
-    if not (held := router_ports.held_by(port.id)):
-        raise invalid("The network interface is in no subnet.")
-    before, subnet = [one.ip for one in held], SubnetRow.known("id", held[0].subnet_id)
-    named = [{"PrivateIpAddress": one} for one in (*before[1:], *private_ip_addresses)]
-    changes = PortChanges(fixed_ips=fixed_ips(subnet, before[0], named, secondary_private_ip_address_count))
-    after = [one.ip_address for one in ports.update(account.caller, port.id, changes).fixed_ips]
-    added = [{"PrivateIpAddress": one} for one in after if one not in before]
-    return {"NetworkInterfaceId": network_interface_id, "AssignedPrivateIpAddresses": added}
-
-
-@action(UPDATE)
-def unassign_private_ip_addresses(account: Account, network_interface_id: str, private_ip_addresses: list[str]) -> None:
-    port = account.get(INTERFACE, network_interface_id)
-    held = [one.ip for one in router_ports.held_by(port.id)]
-    if not set(private_ip_addresses) <= set(held[1:]):
-        raise invalid(f"Some of the addresses are not secondary addresses of {network_interface_id}.")
-    kept = [{"ip_address": one} for one in held if one not in private_ip_addresses]
-    ports.update(account.caller, port.id, PortChanges(fixed_ips=kept))
-
-
-def fixed_ips(subnet: SubnetRow, primary: str, listed: Sequence[Item], more: int) -> list[dict[str, str]]:
-    """Return the `fixed_ips` of a port. The primary address comes first, and `more` others are chosen automatically."""
-    ordered = sorted(listed, key=lambda one: not one.get("Primary"))
-    named = list(dict.fromkeys(filter(None, [primary, *(one.get("PrivateIpAddress") for one in ordered)])))
-    if more < 0 or max(len(named), 1) + more > ports.MAX_FIXED_IPS:
-        raise AwsError("PrivateIpAddressLimitExceeded", f"An interface can have {ports.MAX_FIXED_IPS} addresses.")
-    automatic = [{"subnet_id": subnet.id} for _ in range(more + (not named))]
-    return [{"subnet_id": subnet.id, "ip_address": one} for one in named] + automatic
+def _set_public_ip(account: Account, port: PortRow, is_wanted: bool) -> None:
+    if not port.device_id or _index(account, port) or not (subnet_id := topology.subnet_of(port)):
+        raise invalid("AssociatePublicIpAddress applies only to the primary network interface of an instance.")
+    if is_wanted:
+        public_ips.request(account, port, account.get(SUBNET, subnet_id))
+    else:
+        account.save(INTERFACE.id_of(port.id), wants_public_ip=None)
+        for row in public_ips.automatic(port):
+            floating_ips.delete(account.caller, row.id)
 
 
 def vpc_of(account: Account, port: PortRow) -> str:
-    held = router_ports.held_by(port.id)
-    return kinds.vpc_of(account, SUBNET.id_of(held[0].subnet_id)) if held else kinds.default_vpc_id(account)
+    subnet_id = topology.subnet_of(port)
+    return kinds.vpc_of(account, subnet_id) if subnet_id else kinds.default_vpc_id(account)
 
 
 def set_groups(account: Account, port: PortRow, group_ids: Sequence[str]) -> None:
@@ -188,16 +182,18 @@ def set_groups(account: Account, port: PortRow, group_ids: Sequence[str]) -> Non
 
 
 def set_source_check(account: Account, port: PortRow, is_enabled: bool) -> None:
-    pairs = [one for one in port.allowed_address_pairs if one["ip_address"] != ANY_SOURCE]
-    pairs += [] if is_enabled else [{"ip_address": ANY_SOURCE}]
+    pairs = [one for one in port.allowed_address_pairs if one["ip_address"] not in ANY_SOURCE]
+    pairs += [] if is_enabled else [{"ip_address": one} for one in ANY_SOURCE]
     ports.update(account.caller, port.id, PortChanges(allowed_address_pairs=pairs))
 
 
 def summaries(account: Account, rows: list[PortRow]) -> dict[str, Item]:
     """Return the members that instances and interfaces both report, by port UUID."""
-    uuids, held, public = [row.id for row in rows], defaultdict(list), {}
+    uuids, held, ipv6, public = [row.id for row in rows], defaultdict(list), defaultdict(list), {}
     for one in sorted(rows_in(FixedAddressRow, "port_id", uuids), key=lambda one: one.id):
-        if ":" not in one.ip_address:
+        if ":" in one.ip_address:
+            ipv6[one.port_id].append({"Ipv6Address": one.ip_address, "IsPrimaryIpv6": False})
+        else:
             held[one.port_id].append(one)
     for address in rows_in(FloatingIpRow, "port_id", uuids):
         public[address.port_id, address.fixed_ip] = address
@@ -212,7 +208,12 @@ def summaries(account: Account, rows: list[PortRow]) -> dict[str, Item]:
             | {"Association": _association(account, vpc_id, public.get((row.id, one.ip_address)))}
             for position, one in enumerate(held[row.id])
         ]
-        attachment = {"AttachmentId": _attachment_id(row), "DeleteOnTermination": row.made_by_us, "Status": "attached"}
+        attachment = {
+            "AttachmentId": _attachment_id(row),
+            "DeleteOnTermination": row.made_by_us,
+            "Status": "attached",
+            "NetworkCardIndex": 0,
+        }
         found[row.id] = {
             "NetworkInterfaceId": INTERFACE.id_of(row.id),
             "InterfaceType": "interface",
@@ -223,10 +224,12 @@ def summaries(account: Account, rows: list[PortRow]) -> dict[str, Item]:
             "MacAddress": row.mac_address,
             "Status": "in-use" if row.device_id else "available",
             "SourceDestCheck": row.port_security_enabled
-            and all(one["ip_address"] != ANY_SOURCE for one in row.allowed_address_pairs),
+            and all(one["ip_address"] not in ANY_SOURCE for one in row.allowed_address_pairs),
             "Groups": [{"GroupId": GROUP.id_of(uuid), "GroupName": names.get(uuid)} for uuid in row.security_groups],
             "PrivateIpAddress": private[0]["PrivateIpAddress"] if private else None,
             "PrivateIpAddresses": private,
+            "Ipv6Addresses": ipv6[row.id],
+            "Operator": {"Managed": False},
             "Association": private[0]["Association"] if private else None,
             "Attachment": attachment | {"DeviceIndex": _index(account, row), "AttachTime": timestamp(row.created_at)}
             if row.device_id
@@ -243,7 +246,11 @@ def _describe(account: Account, rows: list[PortRow]) -> dict[str, Item]:
         item = items[row.id]
         item |= {"RequesterManaged": False, "TagSet": tags.shown(account, item["NetworkInterfaceId"])}
         item["AvailabilityZone"] = zones.shown(account, item["SubnetId"] or "", None)
+        item["AvailabilityZoneId"] = zones.id_of(account, item["AvailabilityZone"])
+        if row.device_owner == topology.NAT_OWNER:
+            item |= {"InterfaceType": "nat_gateway", "RequesterManaged": True, "SourceDestCheck": False}
         if server := servers.get(row.device_id):
+            item["PrivateDnsName"] = server.hostname
             item["Attachment"] |= {"InstanceId": kinds.instance_id(server), "InstanceOwnerId": account.id}
         for association in (one["Association"] for one in item["PrivateIpAddresses"]):
             if association and association["PublicIp"] in elastic:
@@ -275,4 +282,4 @@ def _attached(account: Account, attachment_id: str) -> PortRow:
     port = account.find(INTERFACE, attachment_id.replace("-attach-", "-"))
     if port is None or not port.device_id or _attachment_id(port) != attachment_id:
         raise AwsError("InvalidAttachmentID.NotFound", f"The attachment ID '{attachment_id}' does not exist")
-    return port
+    return topology.unmanaged(port)

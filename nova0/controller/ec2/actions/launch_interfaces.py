@@ -6,11 +6,11 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from nova0.controller.db.network_tables import PortRow, SubnetRow
-from nova0.controller.ec2 import kinds, public_ips
+from nova0.controller.ec2 import kinds, public_ips, topology
 from nova0.controller.ec2.account import Account, Item, bad_combination, invalid
 from nova0.controller.ec2.actions import (
     dhcp_options,
-    interfaces,
+    interface_addresses,
     security_groups,
     subnets,
 )
@@ -24,7 +24,9 @@ from nova0.controller.network.service.port_specs import PortChanges
 MAX_INTERFACES = 16
 MEMBERS = {
     "NetworkInterfaces": "AssociatePublicIpAddress DeleteOnTermination Description DeviceIndex Groups "
-    "NetworkInterfaceId PrivateIpAddress PrivateIpAddresses SecondaryPrivateIpAddressCount SubnetId",
+    "NetworkInterfaceId PrivateIpAddress PrivateIpAddresses SecondaryPrivateIpAddressCount SubnetId "
+    "Ipv6AddressCount Ipv6Addresses",
+    "NetworkInterfaces.Ipv6Addresses": "Ipv6Address",
 }
 FIXED = {"NetworkInterfaces.InterfaceType": ("interface",)}
 
@@ -51,8 +53,8 @@ def requested(account: Account, wanted: Sequence[Item], group_names: Sequence[st
             raise bad_combination("An existing network interface can have no other parameter than its device index.")
         if port and port.device_id:
             raise AwsError("InvalidNetworkInterface.InUse", f"Interface: [{one['NetworkInterfaceId']}] in use.")
-        held = [SUBNET.id_of(each.subnet_id) for each in router_ports.held_by(port.id)] if port else []
-        if not (subnet_id := held[0] if held else one.get("SubnetId") or subnets.default_id(account)):
+        subnet_id = topology.subnet_of(port) if port else one.get("SubnetId")
+        if not (subnet_id := subnet_id or subnets.default_id(account)):
             raise AwsError("MissingInput", "No subnets found for the default VPC. Please specify a subnet.")
         subnet, vpc_id = account.get(SUBNET, subnet_id), kinds.vpc_of(account, subnet_id)
         groups = [] if port else security_groups.for_interface(account, vpc_id, one.get("Groups", ()), group_names)
@@ -68,14 +70,18 @@ def _is_in_subnet(port: PortRow, subnet: SubnetRow) -> bool:
 
 def configure(account: Account, nic: Interface, port: PortRow, *, is_only: bool) -> PortRow:
     """Apply the options of a network interface to the port that the server got, and return the updated port."""
-    wanted, id = nic.wanted, INTERFACE.id_of(port.id)
+    wanted, id, subnet_id = nic.wanted, INTERFACE.id_of(port.id), SUBNET.id_of(nic.subnet.id)
     if wanted["DeviceIndex"] != port.position:
         account.save(id, index=(port.device_id, wanted["DeviceIndex"]))
     if nic.port:
         return port
     listed, more = wanted.get("PrivateIpAddresses", ()), wanted.get("SecondaryPrivateIpAddressCount", 0)
-    fixed = interfaces.fixed_ips(nic.subnet, wanted.get("PrivateIpAddress", ""), listed, more)
-    is_placed = fixed == [{"subnet_id": nic.subnet.id}] and _is_in_subnet(port, nic.subnet)
+    fixed = interface_addresses.ipv4(nic.subnet, wanted.get("PrivateIpAddress", ""), listed, more)
+    fixed += interface_addresses.ipv6(
+        account, subnet_id, wanted.get("Ipv6Addresses", ()), wanted.get("Ipv6AddressCount")
+    )
+    is_dual_stack = topology.ipv6_subnet(account, subnet_id)  # Then the port has got an IPv6 address, wanted or not.
+    is_placed = not is_dual_stack and fixed == [{"subnet_id": nic.subnet.id}] and _is_in_subnet(port, nic.subnet)
     changes = PortChanges(
         description=wanted.get("Description") or None,
         fixed_ips=None if is_placed else fixed,
@@ -88,10 +94,6 @@ def configure(account: Account, nic: Interface, port: PortRow, *, is_only: bool)
     if not wanted.get("DeleteOnTermination", True):
         port = ports.set_deleted_with_server(account.caller, port.id, False)
     is_public = wanted.get("AssociatePublicIpAddress")
-    if is_public or (is_public is None and is_only and subnets.maps_public_ips(account, SUBNET.id_of(nic.subnet.id))):
-        routers = public_ips.routers_of(nic.subnet)
-        if nic.vpc_id != kinds.default_vpc_id(account) and not any(one.external_network_id for one in routers):
-            account.save(id, wants_public_ip=nic.vpc_id)  # AttachInternetGateway assigns the address.
-        else:
-            public_ips.assign(account, port, public_ips.network(account).id)
+    if is_public or (is_public is None and is_only and subnets.maps_public_ips(account, subnet_id)):
+        public_ips.request(account, port, nic.subnet)
     return port

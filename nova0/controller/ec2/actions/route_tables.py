@@ -1,18 +1,22 @@
-"""Route tables. The routes to network interfaces of all tables in use become static routes of the VPC's router."""
+"""Route tables.
+
+The routes to network interfaces of all tables in use become static routes of the VPC's router. isolation.py enforces
+the routes to gateways.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from ipaddress import IPv4Network
 
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.ec2 import kinds, permissions
+from nova0.controller.ec2 import isolation, kinds, permissions, public_ips, topology
 from nova0.controller.ec2.account import Account, Item, bad_combination, in_use, invalid, random_id, unsupported
-from nova0.controller.ec2.actions import tags
+from nova0.controller.ec2.actions import nat_gateways, tags
 from nova0.controller.ec2.filters import Query
 from nova0.controller.ec2.kinds import ROUTE_TABLE
 from nova0.controller.ec2.registry import action
 from nova0.controller.ec2.tables import RecordRow
+from nova0.controller.ec2.topology import MAIN
 from nova0.controller.errors import AwsError
 from nova0.controller.network import server_ports
 from nova0.controller.network.routing import router_ports
@@ -21,23 +25,24 @@ from nova0.controller.servers.instances import require_local
 
 MAX_TABLES = 200
 MAX_ROUTES = 50
-MAIN = ""  # The association of a main table has this in place of a subnet ID.
-_FILTERS = (
-    "owner-id vpc-id route-table-id association.main=Associations.Main association.subnet-id=Associations.SubnetId "
-    "association.route-table-id=Associations.RouteTableId route.state=Routes.State route.origin=Routes.Origin "
-    "association.route-table-association-id=Associations.RouteTableAssociationId route.gateway-id=Routes.GatewayId "
-    "route.destination-cidr-block=Routes.DestinationCidrBlock route.instance-id=Routes.InstanceId"
-)
+_TARGETS = {
+    "igw": "GatewayId",
+    "eigw": "EgressOnlyInternetGatewayId",
+    "nat": "NatGatewayId",
+    "eni": "NetworkInterfaceId",
+}
 
 
 @action()
-def create_route_table(account: Account, vpc_id: str, tag_specifications: Sequence[Item] = ()) -> Item:
+def create_route_table(
+    account: Account, vpc_id: str, tag_specifications: Sequence[Item] = (), client_token: str = ""
+) -> Item:
     account.get(kinds.VPC, vpc_id)
     if len(account.all(ROUTE_TABLE)) >= MAX_TABLES:
         raise AwsError("RouteTableLimitExceeded", f"An account can have at most {MAX_TABLES} route tables.")
     row = account.save(random_id("rtb"), vpc=vpc_id, routes={}, associations={})
     tags.add_requested(account, row.id, tag_specifications)
-    return {"RouteTable": _describe(account, account.record(row.id))}
+    return {"RouteTable": _describe(account, account.record(row.id)), "ClientToken": client_token or None}
 
 
 @action()
@@ -50,7 +55,7 @@ def delete_route_table(account: Account, route_table_id: str) -> None:
 @action()
 def describe_route_tables(account: Account, query: Query, route_table_ids: Sequence[str] = ()) -> Item:
     items = {id: _describe(account, row) for id, row in account.select(ROUTE_TABLE, route_table_ids).items()}
-    return query.page("RouteTables", items, _FILTERS)
+    return query.page("RouteTables", items)
 
 
 @action()
@@ -85,16 +90,26 @@ def replace_route_table_association(account: Account, association_id: str, route
 def create_route(
     account: Account,
     route_table_id: str,
-    destination_cidr_block: str,
+    destination_cidr_block: str = "",
+    destination_ipv6_cidr_block: str = "",
     gateway_id: str = "",
     instance_id: str = "",
     network_interface_id: str = "",
+    nat_gateway_id: str = "",
+    egress_only_internet_gateway_id: str = "",
 ) -> Item:
     table = account.get(ROUTE_TABLE, route_table_id)
-    vpc, destination = account.get(kinds.VPC, table.data["vpc"]), permissions.checked_range(destination_cidr_block, 4)
-    if IPv4Network(destination).subnet_of(IPv4Network(vpc.data["cidr"])):
-        raise invalid(f"Cannot create a route for {destination}, which is within the VPC's range {vpc.data['cidr']}.")
-    target = _target(account, vpc, gateway_id, instance_id, network_interface_id)
+    vpc = account.get(kinds.VPC, table.data["vpc"])
+    destination = permissions.either_range("DestinationCidrBlock", destination_cidr_block, destination_ipv6_cidr_block)
+    if topology.is_within(destination, topology.ranges_of(vpc)):
+        raise invalid(f"Cannot create a route for {destination}, which is within a CIDR block of {vpc.id}.")
+    gateways = [one for one in (gateway_id, nat_gateway_id, egress_only_internet_gateway_id) if one]
+    if len(gateways) + bool(instance_id) + bool(network_interface_id) != 1:
+        raise bad_combination("A route needs exactly one gateway, instance or network interface as its target.")
+    if gateways:
+        target = _checked_gateway(account, vpc, destination, gateways[0])
+    else:
+        target = _checked_interface(account, vpc, destination, instance_id, network_interface_id)
     if table.data["routes"].get(destination, target) != target:
         raise AwsError("RouteAlreadyExists", f"The route identified by {destination} already exists.")
     if len(routes := table.data["routes"] | {destination: target}) > MAX_ROUTES:
@@ -108,19 +123,26 @@ def create_route(
 def replace_route(
     account: Account,
     route_table_id: str,
-    destination_cidr_block: str,
+    destination_cidr_block: str = "",
+    destination_ipv6_cidr_block: str = "",
     gateway_id: str = "",
     instance_id: str = "",
     network_interface_id: str = "",
+    nat_gateway_id: str = "",
+    egress_only_internet_gateway_id: str = "",
 ) -> None:
-    delete_route(account, route_table_id, destination_cidr_block)
-    create_route(account, route_table_id, destination_cidr_block, gateway_id, instance_id, network_interface_id)
+    route = (account, route_table_id, destination_cidr_block, destination_ipv6_cidr_block)
+    delete_route(*route)
+    create_route(*route, gateway_id, instance_id, network_interface_id, nat_gateway_id, egress_only_internet_gateway_id)
 
 
 @action()
-def delete_route(account: Account, route_table_id: str, destination_cidr_block: str) -> None:
-    table, destination = account.get(ROUTE_TABLE, route_table_id), permissions.checked_range(destination_cidr_block, 4)
-    if destination == account.get(kinds.VPC, table.data["vpc"]).data["cidr"]:
+def delete_route(
+    account: Account, route_table_id: str, destination_cidr_block: str = "", destination_ipv6_cidr_block: str = ""
+) -> None:
+    table = account.get(ROUTE_TABLE, route_table_id)
+    destination = permissions.either_range("DestinationCidrBlock", destination_cidr_block, destination_ipv6_cidr_block)
+    if destination in topology.ranges_of(account.get(kinds.VPC, table.data["vpc"])):
         raise invalid(f"cannot remove local route {destination} in route table {table.id}")
     if destination not in table.data["routes"]:
         raise AwsError("InvalidRoute.NotFound", f"no route with destination {destination} in route table {table.id}")
@@ -139,48 +161,78 @@ def associations(account: Account, table: RecordRow) -> dict[str, str]:
 
 
 def apply(account: Account, vpc_id: str) -> None:
-    """Update the static routes of a VPC's router. Routes that were added through the Network API are kept."""
-    vpc, targets = account.get(kinds.VPC, vpc_id), dict[str, str]()
-    for table in list(account.all(ROUTE_TABLE).values()):
-        if table.data["vpc"] == vpc_id and associations(account, table):
-            for destination, target in table.data["routes"].items():
-                if _is_active(account, vpc_id, target) and targets.setdefault(destination, target) != target:
-                    raise unsupported(f"different targets for {destination} in the route tables of one VPC")
-    wanted = [
-        {"destination": destination, "nexthop": router_ports.held_by(account.get(kinds.INTERFACE, target).id)[0].ip}
-        for destination, target in sorted(targets.items())
-        if target.startswith("eni-")
-    ]
+    """Make the hosts follow a VPC's route tables. Static routes that were added through the Network API are kept."""
+    vpc, nexthops = account.get(kinds.VPC, vpc_id), dict[str, str | None]()
+    tables = [table for table in topology.parts(account, ROUTE_TABLE, vpc_id) if associations(account, table)]
+    for destination, target in sorted({route for table in tables for route in table.data["routes"].items()}):
+        nexthop = _nexthop(account, vpc_id, destination, target)
+        if _is_active(account, vpc_id, destination, target) and nexthops.setdefault(destination, nexthop) != nexthop:
+            raise unsupported(f"both an instance and another target for {destination} in the route tables of one VPC")
+    wanted = [{"destination": destination, "nexthop": nexthop} for destination, nexthop in nexthops.items() if nexthop]
     if wanted != vpc.data.get("routes", []):
         routers.remove_routes(account.caller, vpc.data["router"], vpc.data.get("routes", []))
         routers.add_routes(account.caller, vpc.data["router"], wanted)
         account.save(vpc_id, routes=wanted)
+    connect_to_nat_gateways(account, vpc)
+    isolation.notify(account, vpc_id)
 
 
-def _target(account: Account, vpc: RecordRow, gateway_id: str, instance_id: str, interface_id: str) -> str:
-    if sum(map(bool, (gateway_id, instance_id, interface_id))) != 1:
-        raise bad_combination("A route needs exactly one of GatewayId, InstanceId and NetworkInterfaceId.")
-    if gateway_id:
-        if account.get(kinds.GATEWAY, gateway_id).data.get("vpc") != vpc.id:
-            raise invalid(f"The route table and the gateway {gateway_id} belong to different networks.")
-        return gateway_id
+def connect_to_nat_gateways(account: Account, vpc: RecordRow) -> None:
+    """Attach each subnet of the default VPC that has no router to the router of the NAT gateway that it routes to."""
+    if "router" in vpc.data or not vpc.data.get("had_nat_gateway"):
+        return
+    addresses = {row.id: topology.nat_address(row) for row in topology.parts(account, kinds.NAT_GATEWAY, vpc.id)}
+    for id, subnet in topology.subnets_in(account, vpc.id).items():
+        address = next(filter(None, map(addresses.get, topology.routes_of(account, id).values())), None)
+        if address and not public_ips.routers_of(subnet) and public_ips.can_reach(account, subnet, address.network_id):
+            routers.add_interface(account.caller, str(address.router_id), subnet_id=subnet.id)
+
+
+def _checked_gateway(account: Account, vpc: RecordRow, destination: str, id: str) -> str:
+    """The ID decides the kind, because AWS also accepts the other gateways as a GatewayId."""
+    kind = {"nat": kinds.NAT_GATEWAY, "eigw": kinds.EGRESS_GATEWAY}.get(id.partition("-")[0], kinds.GATEWAY)
+    if kind is kinds.NAT_GATEWAY and (id not in account.all(kind) or "deleted_at" in account.record(id).data):
+        raise AwsError("InvalidNatGatewayID.NotFound", f"The natGateway ID '{id}' does not exist")
+    if account.get(kind, id).data.get("vpc") != vpc.id:
+        raise invalid(f"The route table and the gateway {id} belong to different networks.")
+    if kind is kinds.NAT_GATEWAY and ":" in destination:
+        raise unsupported("IPv6 routes to a NAT gateway (NAT64)")
+    if kind is kinds.EGRESS_GATEWAY and ":" not in destination:
+        raise invalid("A route to an egress-only internet gateway needs an IPv6 destination.")
+    return id
+
+
+def _checked_interface(account: Account, vpc: RecordRow, destination: str, instance_id: str, interface_id: str) -> str:
     if "router" not in vpc.data:
         raise unsupported("routes to instances in the default VPC")
     if instance_id:
         if len(ports := server_ports.rows_of(require_local(account.get(kinds.INSTANCE, instance_id)).uuid)) != 1:
             raise AwsError("InvalidInstanceID", f"{instance_id} must have exactly one network interface.")
         interface_id = kinds.INTERFACE.id_of(ports[0].id)
-    account.get(kinds.INTERFACE, interface_id)
-    if not _is_active(account, vpc.id, interface_id):
-        raise invalid(f"The route table and the interface {interface_id} belong to different networks.")
+    topology.unmanaged(account.get(kinds.INTERFACE, interface_id))
+    if not _nexthop(account, vpc.id, destination, interface_id):
+        raise invalid(f"The interface {interface_id} has no IPv{topology.version_of(destination)} address in {vpc.id}.")
     return interface_id
 
 
-def _is_active(account: Account, vpc_id: str, target: str) -> bool:
-    if target.startswith("igw-"):
-        return bool(account.record(target).data.get("vpc") == vpc_id)
-    held = router_ports.held_by(port.id) if (port := account.find(kinds.INTERFACE, target)) else []
-    return bool(held) and kinds.vpc_of(account, kinds.SUBNET.id_of(held[0].subnet_id)) == vpc_id
+def _nexthop(account: Account, vpc_id: str, destination: str, target: str) -> str | None:
+    """Return the address of a route's target, if that is a network interface in the VPC."""
+    port = account.find(kinds.INTERFACE, target) if target.startswith("eni-") else None
+    if not (port and (subnet_id := topology.subnet_of(port)) and kinds.vpc_of(account, subnet_id) == vpc_id):
+        return None
+    return next((one.ip for one in router_ports.held_in_family(port.id, topology.version_of(destination))), None)
+
+
+def _is_active(account: Account, vpc_id: str, destination: str, target: str) -> bool:
+    if target.startswith("eni-"):
+        return bool(_nexthop(account, vpc_id, destination, target))
+    if (gateway := account.record(target)).data.get("vpc") != vpc_id:
+        return False
+    return gateway.kind != "nat" or nat_gateways.state_of(gateway) in ("pending", "available")
+
+
+def _destination(cidr: str) -> Item:
+    return {"DestinationIpv6CidrBlock" if ":" in cidr else "DestinationCidrBlock": cidr}
 
 
 def _associate(account: Account, table: RecordRow, subnet_id: str, vpc_id: str) -> str:
@@ -202,14 +254,13 @@ def _dissociate(account: Account, association_id: str) -> tuple[RecordRow, str]:
 
 def _describe(account: Account, table: RecordRow) -> Item:
     vpc = account.get(kinds.VPC, table.data["vpc"])
-    local = {"DestinationCidrBlock": vpc.data["cidr"], "GatewayId": "local", "Origin": "CreateRouteTable"}
-    routes: list[Item] = [local | {"State": "active"}]
+    local = {"GatewayId": "local", "Origin": "CreateRouteTable", "State": "active"}
+    routes = [_destination(cidr) | local for cidr in topology.ranges_of(vpc)]
     for destination, target in table.data["routes"].items():
-        route = {"DestinationCidrBlock": destination, "Origin": "CreateRoute"}
-        route["GatewayId" if target.startswith("igw-") else "NetworkInterfaceId"] = target
+        route = _destination(destination) | {"Origin": "CreateRoute", _TARGETS[target.partition("-")[0]]: target}
         if (port := account.find(kinds.INTERFACE, target)) and (server := InstanceRow.one("uuid", port.device_id)):
             route |= {"InstanceId": kinds.instance_id(server), "InstanceOwnerId": account.id}
-        routes.append(route | {"State": "active" if _is_active(account, vpc.id, target) else "blackhole"})
+        routes.append(route | {"State": "active" if _is_active(account, vpc.id, destination, target) else "blackhole"})
     return {
         "RouteTableId": table.id,
         "VpcId": vpc.id,

@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 
 from nova0.controller.db.network_tables import SecurityGroupRow, SecurityGroupRuleRow
-from nova0.controller.ec2 import kinds, permissions
+from nova0.controller.ec2 import kinds, permissions, topology
 from nova0.controller.ec2.account import Account, Item, in_use, invalid, missing, rows_in
 from nova0.controller.ec2.actions import tags
 from nova0.controller.ec2.filters import Query
@@ -19,7 +19,7 @@ from nova0.controller.network.service import security_group_rules, security_grou
 
 DEFAULT = "default"
 _TEXT = re.compile(r"[a-zA-Z0-9 ._\-:/()#,@\[\]+=&;{}!$*]+")
-_FILTERS = "group-id group-name description owner-id vpc-id " + " ".join(
+_FILTERS = " ".join(
     f"{prefix}ip-permission.{name}={member}.{path}"
     for prefix, member in (("", "IpPermissions"), ("egress.", "IpPermissionsEgress"))
     for name, path in {
@@ -29,6 +29,8 @@ _FILTERS = "group-id group-name description owner-id vpc-id " + " ".join(
         "to-port": "ToPort",
         "protocol": "IpProtocol",
         "group-id": "UserIdGroupPairs.GroupId",
+        "user-id": "UserIdGroupPairs.UserId",
+        "prefix-list-id": "PrefixListIds.PrefixListId",
     }.items()
 )
 
@@ -46,7 +48,7 @@ def create_security_group(
         raise AwsError("InvalidGroup.Duplicate", f"The security group '{group_name}' already exists for VPC '{vpc_id}'")
     id = _create(account, group_name, description, vpc_id)
     tags.add_requested(account, id, tag_specifications)
-    return {"GroupId": id, "Tags": tags.shown(account, id)}
+    return {"GroupId": id, "SecurityGroupArn": kinds.arn(account, GROUP, id), "Tags": tags.shown(account, id)}
 
 
 @action("network DELETE /security-groups/{id}")
@@ -73,6 +75,7 @@ def describe_security_groups(
     items = {
         id: {
             "GroupId": id,
+            "SecurityGroupArn": kinds.arn(account, GROUP, id),
             "GroupName": name_of(account, row),
             "Description": row.description,
             "OwnerId": account.id,
@@ -96,6 +99,27 @@ def create_default(account: Account, vpc_id: str) -> None:
     uuid = account.get(GROUP, id).id
     spec = security_group_rules.RuleSpec(security_group_id=uuid, direction="ingress", remote_group_id=uuid)
     security_group_rules.create(account.caller, spec)
+
+
+def allow_ipv6(account: Account, vpc_id: str) -> None:
+    """Extend the groups of a VPC that has got its first IPv6 block. An unchanged outbound rule gets an IPv6 copy."""
+    for group in in_vpc(account, vpc_id):
+        outbound = SecurityGroupRuleRow.where("security_group_id = ? AND direction = 'egress'", group.id)
+        shown = [(rule.protocol, permissions.peer(account, rule)[1]) for rule in outbound]
+        if shown == [(None, {"CidrIp": "0.0.0.0/0"})]:
+            spec = permissions.RuleSpec.like(outbound[0], ethertype="IPv6", remote_ip_prefix=None)
+            security_group_rules.create(account.caller, spec)
+        mirror_references(account, group)
+
+
+def mirror_references(account: Account, group: SecurityGroupRow) -> None:
+    """In a VPC with IPv6, add the missing IPv6 copy of each rule that refers to a group."""
+    if _has_ipv6(account, kinds.vpc_of(account, GROUP.id_of(group.id))):
+        rules = SecurityGroupRuleRow.where("security_group_id = ?", group.id)
+        copied = {permissions.key(rule.__data__) for rule in rules if rule.ethertype == "IPv6"}
+        for rule in rules:
+            if permissions.covers_both_versions(rule.__data__) and permissions.key(rule.__data__) not in copied:
+                security_group_rules.create(account.caller, permissions.RuleSpec.like(rule, ethertype="IPv6"))
 
 
 def in_vpc(account: Account, vpc_id: str) -> list[SecurityGroupRow]:
@@ -139,7 +163,11 @@ def for_interface(account: Account, vpc_id: str, ids: Sequence[str], names: Sequ
     return list(dict.fromkeys(row.id for row in rows))
 
 
+def _has_ipv6(account: Account, vpc_id: str) -> bool:
+    return bool(topology.ranges_of(account.get(kinds.VPC, vpc_id), 6))
+
+
 def _create(account: Account, name: str, description: str, vpc_id: str) -> str:
     spec = security_groups.SecurityGroupSpec(name=name, description=description)
-    [(row, _)] = security_groups.create(account.caller, spec, ipv6_rules=False)  # A VPC has no IPv6 range.
+    [(row, _)] = security_groups.create(account.caller, spec, ipv6_rules=_has_ipv6(account, vpc_id))
     return str(account.save(GROUP.id_of(row.id), vpc=vpc_id).id)

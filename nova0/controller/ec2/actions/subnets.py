@@ -3,26 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from ipaddress import IPv4Network
 
 from nova0.controller.db.network_tables import SubnetRow
-from nova0.controller.ec2 import kinds, permissions, public_ips, zones
-from nova0.controller.ec2.account import Account, Item, in_use, missing
-from nova0.controller.ec2.actions import dhcp_options, route_tables, tags
+from nova0.controller.ec2 import kinds, public_ips, topology, zones
+from nova0.controller.ec2.account import Account, Item, bad_combination, in_use, invalid, missing
+from nova0.controller.ec2.actions import cidr_blocks, dhcp_options, route_tables, tags
 from nova0.controller.ec2.filters import Query
 from nova0.controller.ec2.kinds import SUBNET
 from nova0.controller.ec2.registry import action
-from nova0.controller.errors import AwsError
 from nova0.controller.network import addresses, allocation
 from nova0.controller.network.routing.tables import FloatingIpRow
 from nova0.controller.network.service import networks, routers, subnets
 
-PREFIX_LENGTHS = range(16, 29)
-_FILTERS = (
-    "availability-zone availability-zone-id available-ip-address-count cidr-block cidr=CidrBlock cidrBlock=CidrBlock "
-    "default-for-az defaultForAz=DefaultForAz map-public-ip-on-launch owner-id state subnet-arn subnet-id vpc-id "
-    "availabilityZone=AvailabilityZone"
-)
+_FILTERS = "cidr=CidrBlock cidrBlock=CidrBlock defaultForAz=DefaultForAz availabilityZone=AvailabilityZone"
 
 
 @action("network POST /subnets")
@@ -32,27 +25,30 @@ def create_subnet(
     cidr_block: str,
     availability_zone: str = "",
     availability_zone_id: str = "",
+    ipv6_cidr_block: str = "",
     tag_specifications: Sequence[Item] = (),
 ) -> Item:
-    vpc, cidr = account.get(kinds.VPC, vpc_id), IPv4Network(permissions.checked_range(cidr_block, 4))
-    if cidr.prefixlen not in PREFIX_LENGTHS or not cidr.subnet_of(IPv4Network(vpc.data["cidr"])):
-        raise AwsError("InvalidSubnet.Range", f"The CIDR '{cidr_block}' is invalid.")
-    if any(cidr.overlaps(IPv4Network(row.cidr)) for row in in_vpc(account, vpc_id).values()):
-        raise AwsError("InvalidSubnet.Conflict", f"The CIDR '{cidr_block}' conflicts with another subnet")
-    name = availability_zone or availability_zone_id
+    vpc = account.get(kinds.VPC, vpc_id)
+    cidr = cidr_blocks.checked_for_subnet(account, vpc, cidr_block, 4)
+    name = zones.name_of(account, availability_zone or availability_zone_id)
     zone = (name, zones.resolve(account, name)) if name else None
+    if zone and availability_zone_id and zones.resolve(account, availability_zone_id) != zone[1]:
+        raise bad_combination("AvailabilityZone and AvailabilityZoneId select different zones.")
     [network] = networks.create(account.caller, networks.NetworkSpec(name=f"{vpc_id} {cidr}"))
     spec = subnets.SubnetSpec(
         network_id=network.row.id,
         name=f"{vpc_id} {cidr}",
         cidr=str(cidr),
-        allocation_pools=[{"start": str(cidr[4]), "end": str(cidr[-2])}],  # AWS reserves the first four addresses.
+        allocation_pools=cidr_blocks.pools(cidr),
         dns_nameservers=dhcp_options.name_servers(account, vpc_id),
     )
     [row] = subnets.create(account.caller, spec)
     if "router" in vpc.data:
         routers.add_interface(account.caller, vpc.data["router"], subnet_id=row.id)
     id = account.save(SUBNET.id_of(row.id), vpc=vpc_id, zone=zone).id
+    if ipv6_cidr_block:
+        cidr_blocks.associate_subnet_cidr_block(account, id, ipv6_cidr_block)
+    route_tables.connect_to_nat_gateways(account, vpc)
     tags.add_requested(account, id, tag_specifications)
     return {"Subnet": _describe(account, id, row)}
 
@@ -63,9 +59,8 @@ def delete_subnet(account: Account, subnet_id: str) -> None:
     if FloatingIpRow.where("port_id IN (SELECT port_id FROM fixed_address WHERE subnet_id = ?) LIMIT 1", row.id):
         raise in_use(subnet_id)
     route_tables.apply(account, kinds.vpc_of(account, subnet_id))  # This drops the routes to deleted interfaces.
-    for router in public_ips.routers_of(row):
-        routers.remove_interface(account.caller, router.id, subnet_id=row.id)
-    subnets.delete(account.caller, row.id)
+    for block in filter(None, (topology.ipv6_subnet(account, subnet_id), row)):
+        cidr_blocks.remove(account, block)
     if "vpc" in account.record(subnet_id).data and not allocation.subnets_of(row.network_id):
         networks.delete(account.caller, row.network_id)
     account.forget(subnet_id)
@@ -77,22 +72,39 @@ def describe_subnets(account: Account, query: Query, subnet_ids: Sequence[str] =
     return query.page("Subnets", items, _FILTERS)
 
 
-@action(fixed={"PrivateDnsHostnameTypeOnLaunch": ("resource-name",)})
-def modify_subnet_attribute(account: Account, subnet_id: str, map_public_ip_on_launch: Item | None = None) -> None:
+@action()
+def modify_subnet_attribute(
+    account: Account,
+    subnet_id: str,
+    map_public_ip_on_launch: Item | None = None,
+    assign_ipv6_address_on_creation: Item | None = None,
+    enable_resource_name_dns_a_record_on_launch: Item | None = None,
+    enable_resource_name_dns_aaaa_record_on_launch: Item | None = None,
+    private_dns_hostname_type_on_launch: str = "",
+) -> None:
+    """The DNS options are only stored. An instance's PrivateDnsName always resolves to all of its addresses."""
     account.get(SUBNET, subnet_id)
-    if map_public_ip_on_launch is not None:
-        if "Value" not in map_public_ip_on_launch:
-            raise missing("MapPublicIpOnLaunch.Value")
-        account.save(subnet_id, public_ips=map_public_ip_on_launch["Value"])
-
-
-def in_vpc(account: Account, vpc_id: str) -> dict[str, SubnetRow]:
-    return {id: row for id, row in account.select(SUBNET, ()).items() if kinds.vpc_of(account, id) == vpc_id}
+    flags = {
+        "public_ips": map_public_ip_on_launch,
+        "assigns_ipv6": assign_ipv6_address_on_creation,
+        "a_record": enable_resource_name_dns_a_record_on_launch,
+        "aaaa_record": enable_resource_name_dns_aaaa_record_on_launch,
+    }
+    if {} in flags.values():
+        raise missing("Value")
+    changes = {key: flag["Value"] for key, flag in flags.items() if flag}
+    if changes.get("assigns_ipv6") and not topology.ipv6_subnet(account, subnet_id):
+        raise invalid(f"The subnet {subnet_id} has no IPv6 CIDR block.")
+    if private_dns_hostname_type_on_launch:
+        if private_dns_hostname_type_on_launch not in ("ip-name", "resource-name"):
+            raise invalid("PrivateDnsHostnameTypeOnLaunch must be ip-name or resource-name.")
+        changes["hostname_type"] = private_dns_hostname_type_on_launch
+    account.save(subnet_id, **changes)
 
 
 def default_id(account: Account) -> str | None:
     """Return the oldest subnet of the default VPC. The project's own subnets come before shared ones."""
-    rows = in_vpc(account, kinds.default_vpc_id(account))
+    rows = topology.subnets_in(account, kinds.default_vpc_id(account))
     return min(rows, key=lambda id: rows[id].project_id != account.project_id, default=None)
 
 
@@ -105,22 +117,29 @@ def maps_public_ips(account: Account, id: str) -> bool:
 
 
 def _describe(account: Account, id: str, row: SubnetRow) -> Item:
-    zone = zones.shown(account, id, None)
+    zone, data, ipv6 = zones.shown(account, id, None), account.record(id).data, topology.ipv6_subnet(account, id)
     return {
         "SubnetId": id,
-        "SubnetArn": f"arn:aws:ec2:{account.region}:{account.id}:subnet/{id}",
+        "SubnetArn": kinds.arn(account, SUBNET, id),
         "VpcId": kinds.vpc_of(account, id),
         "OwnerId": account.id,
         "State": "available",
         "CidrBlock": row.cidr,
         "AvailableIpAddressCount": addresses.free_count(row),
         "AvailabilityZone": zone,
-        "AvailabilityZoneId": (account.record(id).data.get("zone") or [zone])[-1],
+        "AvailabilityZoneId": zones.id_of(account, zone),
         "DefaultForAz": id == default_id(account),
         "MapPublicIpOnLaunch": maps_public_ips(account, id),
-        "AssignIpv6AddressOnCreation": False,
+        "AssignIpv6AddressOnCreation": bool(ipv6 and data.get("assigns_ipv6")),
         "EnableDns64": False,
         "Ipv6Native": False,
-        "Ipv6CidrBlockAssociationSet": [],
+        "Ipv6CidrBlockAssociationSet": [cidr_blocks.describe(id, ipv6.cidr)] if ipv6 else [],
+        "MapCustomerOwnedIpOnLaunch": False,
+        "PrivateDnsNameOptionsOnLaunch": {
+            "HostnameType": data.get("hostname_type", "ip-name"),
+            "EnableResourceNameDnsARecord": data.get("a_record", False),
+            "EnableResourceNameDnsAAAARecord": data.get("aaaa_record", False),
+        },
+        "BlockPublicAccessStates": {"InternetGatewayBlockMode": "off"},
         "Tags": tags.shown(account, id),
     }

@@ -1,49 +1,49 @@
-"""VPCs and their network ACLs. A VPC is a router, and the default VPC contains all networks that EC2 did not create."""
+"""VPCs. A VPC is a router, and the default VPC contains all networks that EC2 did not create."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
-from ipaddress import IPv4Network
 
-from nova0.controller.ec2 import kinds, permissions
+from nova0.controller.ec2 import isolation, kinds, topology
 from nova0.controller.ec2.account import (
     Account,
     Item,
     bad_combination,
-    derived_id,
     in_use,
     invalid,
     random_id,
     unsupported,
 )
-from nova0.controller.ec2.actions import dhcp_options, route_tables, security_groups, subnets, tags
+from nova0.controller.ec2.actions import cidr_blocks, dhcp_options, route_tables, security_groups, subnets, tags
 from nova0.controller.ec2.filters import Query
 from nova0.controller.ec2.kinds import VPC
 from nova0.controller.ec2.registry import action
 from nova0.controller.ec2.tables import RecordRow
-from nova0.controller.errors import AwsError, Conflict
-from nova0.controller.network import addresses, quotas, resources
+from nova0.controller.errors import Conflict
+from nova0.controller.network import quotas, resources
 from nova0.controller.network.service import routers
 from nova0.controller.network.service import security_groups as group_service
 
 DEFAULT_SUBNET_CIDR = "172.31.0.0/20"
-_FILTERS = (
-    "vpc-id state owner-id dhcp-options-id is-default isDefault=IsDefault cidr=CidrBlock cidr-block "
-    "cidrBlock=CidrBlock cidr-block-association.cidr-block=CidrBlockAssociationSet.CidrBlock"
-)
+_FILTERS = "isDefault=IsDefault cidr=CidrBlock cidr-block cidrBlock=CidrBlock"
 
 
 @action("network POST /routers", fixed={"InstanceTenancy": ("default",)})
-def create_vpc(account: Account, cidr_block: str, tag_specifications: Sequence[Item] = ()) -> Item:
-    cidr = permissions.checked_range(cidr_block, 4)
-    if IPv4Network(cidr).prefixlen not in subnets.PREFIX_LENGTHS:
-        raise AwsError("InvalidVpc.Range", f"The CIDR '{cidr_block}' is invalid.")
-    addresses.range_for_guests("CidrBlock", cidr)
-    id = random_id("vpc")
+def create_vpc(
+    account: Account,
+    cidr_block: str,
+    ipv6_cidr_block: str = "",
+    amazon_provided_ipv6_cidr_block: bool = False,
+    ipv6_cidr_block_network_border_group: str = "",
+    tag_specifications: Sequence[Item] = (),
+) -> Item:
+    id, cidr = random_id("vpc"), cidr_blocks.checked_for_vpc(cidr_block)
     [router] = routers.create(account.caller, routers.RouterSpec(name=id, description=f"EC2 VPC {cidr}"))
     account.save(id, cidr=cidr, router=router.row.id)
     _create_parts(account, id, {})
+    if any(ipv6 := (ipv6_cidr_block, amazon_provided_ipv6_cidr_block, ipv6_cidr_block_network_border_group)):
+        cidr_blocks.associate_vpc_cidr_block(account, id, "", *ipv6)
     tags.add_requested(account, id, tag_specifications)
     return {"Vpc": _describe(account, account.record(id))}
 
@@ -70,12 +70,12 @@ def delete_vpc(account: Account, vpc_id: str) -> None:
     if "router" not in vpc.data:
         raise unsupported("deleting the default VPC")
     groups = security_groups.in_vpc(account, vpc_id)
-    gateways, tables, acls = (
-        [id for id, row in account.all(kind).items() if row.data.get("vpc") == vpc_id]
-        for kind in (kinds.GATEWAY, kinds.ROUTE_TABLE, kinds.NETWORK_ACL)
+    gateways, egress_gateways, tables, acls = (
+        [row.id for row in topology.parts(account, kind, vpc_id)]
+        for kind in (kinds.GATEWAY, kinds.EGRESS_GATEWAY, kinds.ROUTE_TABLE, kinds.NETWORK_ACL)
     )
     has_groups = any(security_groups.name_of(account, row) != security_groups.DEFAULT for row in groups)
-    if subnets.in_vpc(account, vpc_id) or gateways or len(tables) > 1 or has_groups:
+    if topology.subnets_in(account, vpc_id) or gateways or egress_gateways or len(tables) > 1 or has_groups:
         raise in_use(vpc_id)
     for row in groups:
         group_service.delete(account.caller, row.id)
@@ -109,41 +109,12 @@ def modify_vpc_attribute(
     if enable_dns_hostnames and enable_dns_support:
         raise bad_combination("Only one attribute can be modified at a time.")
     if enable_dns_support and enable_dns_support["Value"] != has_dns:
+        if has_dns:
+            isolation.require_hosts("Turning off enableDnsSupport")
         account.save(vpc_id, dns_support=not has_dns)
         dhcp_options.apply_name_servers(account, vpc_id)
     if enable_dns_hostnames:
         account.save(vpc_id, dns_hostnames=enable_dns_hostnames["Value"])
-
-
-@action()
-def describe_network_acls(account: Account, query: Query, network_acl_ids: Sequence[str] = ()) -> Item:
-    """Describe each VPC's only ACL, which allows all traffic."""
-    entries = [
-        {"RuleNumber": number, "RuleAction": verdict, "Egress": is_egress, "Protocol": "-1", "CidrBlock": "0.0.0.0/0"}
-        for is_egress in (True, False)
-        for number, verdict in ((100, "allow"), (32767, "deny"))
-    ]
-    items = {
-        id: {
-            "NetworkAclId": id,
-            "VpcId": row.data["vpc"],
-            "OwnerId": account.id,
-            "IsDefault": True,
-            "Entries": entries,
-            "Associations": [
-                {
-                    "NetworkAclAssociationId": derived_id("aclassoc", subnet_id),
-                    "NetworkAclId": id,
-                    "SubnetId": subnet_id,
-                }
-                for subnet_id in subnets.in_vpc(account, row.data["vpc"])
-            ],
-            "Tags": tags.shown(account, id),
-        }
-        for id, row in account.select(kinds.NETWORK_ACL, network_acl_ids).items()
-    }
-    names = "network-acl-id vpc-id owner-id default=IsDefault association.subnet-id=Associations.SubnetId"
-    return query.page("NetworkAcls", items, names)
 
 
 def _create_parts(account: Account, vpc_id: str, routes: dict[str, str]) -> None:
@@ -154,20 +125,18 @@ def _create_parts(account: Account, vpc_id: str, routes: dict[str, str]) -> None
 
 def _describe(account: Account, vpc: RecordRow) -> Item:
     """Subnets outside the VPC's range, which come from the Network API, appear as secondary CIDR blocks."""
-    primary = IPv4Network(vpc.data["cidr"])
-    others = [
-        row.cidr for row in subnets.in_vpc(account, vpc.id).values() if not IPv4Network(row.cidr).subnet_of(primary)
-    ]
+    own, rows = topology.ranges_of(vpc, 4), topology.subnets_in(account, vpc.id).values()
+    others = [row.cidr for row in rows if not topology.is_within(row.cidr, own)]
     return {
         "VpcId": vpc.id,
         "OwnerId": account.id,
         "State": "available",
-        "CidrBlock": str(primary),
-        "CidrBlockAssociationSet": [
-            {"AssociationId": derived_id("vpc-cidr-assoc", vpc.id, cidr), "CidrBlock": cidr}
-            | {"CidrBlockState": {"State": "associated"}}
-            for cidr in dict.fromkeys([str(primary), *others])
+        "CidrBlock": own[0],
+        "CidrBlockAssociationSet": [cidr_blocks.describe(vpc.id, cidr) for cidr in dict.fromkeys(own + others)],
+        "Ipv6CidrBlockAssociationSet": [
+            cidr_blocks.describe_ipv6(account, vpc, cidr) for cidr in topology.ranges_of(vpc, 6)
         ],
+        "BlockPublicAccessStates": {"InternetGatewayBlockMode": "off"},
         "DhcpOptionsId": vpc.data.get("dhcp_options", dhcp_options.NONE),
         "InstanceTenancy": "default",
         "IsDefault": "router" not in vpc.data,

@@ -1,4 +1,4 @@
-"""Creates and deletes security group rules."""
+"""Creates, replaces and deletes security group rules."""
 
 from __future__ import annotations
 
@@ -48,6 +48,25 @@ def create(caller: Caller, *specs: RuleSpec) -> list[SecurityGroupRuleRow]:
     return created
 
 
+@service_call("network POST /security-group-rules", needs="member", resource="security_group_rule")
+def replace(caller: Caller, specs: dict[str, RuleSpec]) -> None:
+    """Replace the rules with these IDs, which the new rules keep."""
+
+    def transaction() -> list[str]:
+        old = [access.find(caller, SecurityGroupRuleRow, id, "Security group rule") for id in specs]
+        for row in old:
+            row.delete_instance()
+        known: dict[str, RuleIds] = {}
+        for row in old:
+            _insert(caller, specs[row.id], known, replaced=row)
+        groups = {*known, *(row.security_group_id for row in old)}
+        for group_id in groups:
+            revision.group_changed(group_id)
+        return revision.touch(revision.networks_using(groups))
+
+    notify_hosts(caller, caller.store.write(transaction))
+
+
 @service_call("compute POST /servers/{id}/firewall-rules", needs="member", resource="server")
 def create_for_server(caller: Caller, server_id: str, attributes: rule_checks.RuleAttributes) -> SecurityGroupRuleRow:
     """Add a rule to the server's own security group, which is created and attached if necessary."""
@@ -81,7 +100,9 @@ def delete(caller: Caller, id: str, *, precondition: Precondition = unconditiona
     notify_hosts(caller, caller.store.write(transaction))
 
 
-def _insert(caller: Caller, spec: RuleSpec, known: dict[str, RuleIds]) -> SecurityGroupRuleRow:
+def _insert(
+    caller: Caller, spec: RuleSpec, known: dict[str, RuleIds], replaced: SecurityGroupRuleRow | None = None
+) -> SecurityGroupRuleRow:
     """Insert a rule. `known` caches the rules of each group for the transaction."""
     group = access.find(caller, SecurityGroupRow, spec.security_group_id, "Security group")
     for name, project_id in spec.given("project_id", "tenant_id").items():
@@ -89,8 +110,11 @@ def _insert(caller: Caller, spec: RuleSpec, known: dict[str, RuleIds]) -> Securi
             raise errors.BadRequest(
                 f"{name}: a rule must belong to the project of its security group, {group.project_id}."
             )
-    quotas.check(resources.SECURITY_GROUP_RULE, group.project_id)
+    if replaced is None:
+        quotas.check(resources.SECURITY_GROUP_RULE, group.project_id)
     values = rule_checks.columns(spec)
+    if replaced:
+        values |= {"id": replaced.id, "created_at": replaced.created_at, "revision": replaced.revision + 1}
     if values["remote_group_id"]:
         access.find(caller, SecurityGroupRow, values["remote_group_id"], "Security group")
     if values["remote_address_group_id"]:
