@@ -6,7 +6,7 @@ from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
 from nova0.controller.ec2 import kinds, topology
 from nova0.controller.ec2.account import Account, invalid
 from nova0.controller.errors import ApiError, AwsError
-from nova0.controller.network.routing import floating, router_ports
+from nova0.controller.network.routing import external, floating, router_ports
 from nova0.controller.network.routing.candidates import Liveness
 from nova0.controller.network.routing.tables import FloatingIpRow, RouterRow
 from nova0.controller.network.service import floating_ips, lan
@@ -31,6 +31,8 @@ def find_network_id(account: Account) -> str | None:
 def network(account: Account) -> NetworkRow:
     if id := find_network_id(account):
         return NetworkRow.known("id", id)
+    if simulated := external.create_simulated():
+        return simulated
     message = "The cloud has no external network. An administrator can add one with `nova0 network lan FIRST-LAST`."
     raise AwsError("InsufficientAddressCapacity", message)
 

@@ -6,16 +6,21 @@ hosts answer for its addresses on their own links.
 
 from __future__ import annotations
 
+from ipaddress import IPv4Network
 from typing import Any
 
 from nova0.controller import errors
 from nova0.controller.context import RequestContext
-from nova0.controller.db.network_tables import NetworkRow, RbacPolicyRow
+from nova0.controller.db.network_tables import NetworkRow, RbacPolicyRow, SubnetRow
+from nova0.controller.hosts import host_records
+from nova0.controller.network import addresses, allocation
 from nova0.controller.network.routing import changes, floating
+from nova0.controller.network.routing.router_ports import NO_PROJECT
 from nova0.controller.network.routing.tables import FloatingIpRow, RouterRow
 from nova0.controller.network.sharing import EVERYBODY
 
 ACTION = "access_as_external"
+SIMULATED_CIDR = IPv4Network("198.51.100.0/24")  # This range is reserved for documentation (RFC 5737).
 
 
 def for_project(project_id: str) -> Any:
@@ -48,6 +53,23 @@ def default(project_id: str) -> NetworkRow | None:
     """The one that a project's router is put on when it names none."""
     found: NetworkRow | None = NetworkRow.select().where(NetworkRow.is_default, for_project(project_id)).first()
     return found
+
+
+def create_simulated() -> NetworkRow | None:
+    """Create an external network for all projects, but only if the cloud has none and all its hosts are simulated."""
+    if NetworkRow.where("external LIMIT 1") or set(host_records.reported("virt_type").values()) != {"fake"}:
+        return None
+    network = allocation.network(name="simulated-internet", project_id=NO_PROJECT)
+    grant(network, EVERYBODY, NO_PROJECT)
+    pools = addresses.default_pools(SIMULATED_CIDR, None)
+    SubnetRow.create(
+        network_id=network.id,
+        project_id=NO_PROJECT,
+        cidr=str(SIMULATED_CIDR),
+        enable_dhcp=False,
+        allocation_pools=pools,
+    )
+    return network
 
 
 def set_default(network: NetworkRow, is_default: bool) -> None:
