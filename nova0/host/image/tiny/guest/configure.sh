@@ -14,6 +14,7 @@ config_drive() {
     if [ -n "$drive" ] && mount -t iso9660 -o ro "$drive" /mnt 2>/dev/null; then
       cp /mnt/openstack/latest/meta_data.json /run/meta_data.json 2>/dev/null
       cp /mnt/openstack/latest/user_data /run/user_data 2>/dev/null
+      cp /mnt/openstack/latest/network_data.json /run/network_data.json 2>/dev/null
       umount /mnt
       [ -s /run/meta_data.json ] && return 0
     fi
@@ -87,6 +88,14 @@ address=$(ip -4 -o addr show dev "${first:-lo}" scope global | sed -n 's,.* inet
 uuid=$(sed -n 's/.*"uuid": *"\([^"]*\)".*/\1/p' /run/meta_data.json 2>/dev/null | head -n 1)
 said "data: $source; up after $(cut -d' ' -f1 /proc/uptime) s"
 said "ready: $(hostname) ${address:-no-address}"
+
+# This busybox has no DHCPv6 client, so the addresses come from the metadata. Router advertisements provide the routes.
+[ $source = metadata ] && fetch /openstack/latest/network_data.json /run/network_data.json
+grep -so '"ipv6_dhcpv6-stateful"[^[]*' /run/network_data.json |
+  sed 's/.*"link": "\([^"]*\)".*"ip_address": "\([^"]*\)".*/\1 \2/' | while read -r link address6; do
+  mac=$(sed -n "s/.*\"id\": \"$link\"[^}]*_mac_address\": \"\([^\"]*\).*/\1/p" /run/network_data.json)
+  ip -6 addr add "$address6/128" dev "$(grep -lx "$mac" /sys/class/net/eth*/address | cut -d/ -f5)"
+done
 
 # User data runs once for each instance, after ssh answers, so that a long script hides nothing.
 if [ -s /run/user_data ] && [ "$(cat /var/lib/instance 2>/dev/null)" != "${uuid:-none}" ]; then
