@@ -35,6 +35,7 @@ from nova0.objects.flavor import Flavor
 from nova0.objects.host import HostState
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance, Keypair
+from nova0.objects.network.route_tables import ExternalRoute, RouteTable
 from nova0.objects.network.topology import (
     AddressPair,
     DhcpOption,
@@ -87,7 +88,7 @@ KEYS = {  # of dnsmasq's configuration
     "interface", "except-interface", "bind-dynamic", "user", "pid-file", "log-facility", "no-hosts", "no-resolv",
     "addn-hosts", "local", "server", "no-ping", "dhcp-authoritative", "dhcp-ignore-clid", "dhcp-ignore-names",
     "dhcp-leasefile", "dhcp-hostsfile", "dhcp-optsfile", "dhcp-lease-max", "dhcp-option", "dhcp-range",
-    "shared-network", "enable-ra", "ra-param",
+    "shared-network", "enable-ra", "ra-param", "port",
 }  # fmt: skip
 
 
@@ -159,8 +160,15 @@ def an_extended_view():
         addresses=("10.0.0.1/24", "fd00::1/64"),
     )
     subnet = Subnet6(cidr="fd00::/64", gateway="fd00::1", mode="dhcpv6-stateful")
+    routes = tuple(ExternalRoute(destination="192.0.2.0/24", access=one) for one in ("none", "outbound", "both"))
+    table = RouteTable(network_id=NETWORK, cidr="10.0.0.0/24", routes=routes)
     return a_view(
-        ports=(port,), neighbours=(far,), subnets6=(subnet,), router_ports=(router,), domain="lab.nova0.internal"
+        route_tables=(table,),
+        ports=(port,),
+        neighbours=(far,),
+        subnets6=(subnet,),
+        router_ports=(router,),
+        domain="lab.nova0.internal",
     )
 
 
@@ -169,6 +177,7 @@ def _words(text):
     words = re.sub(r"[{};,=!@\"&]|(?<=\s):(?=\s)", " ", text).split()
     values = (
         r"(?:0x)?[0-9A-Fa-f:./]*(?:-(?:0x)?[0-9a-f]+)?|n0[a-z][0-9a-f]{11}|[a-z46_]+(?:_[0-9a-f]{24,32})+(?:_ranges)?"
+        r"|(?:to|from)_outside[0-9]+"
     )
     return {word for word in words if not re.fullmatch(values, word)}
 
