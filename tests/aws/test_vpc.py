@@ -73,8 +73,9 @@ def test_interfaces_get_and_lose_ipv6_addresses(account, ec2):
     vpc = Vpc(ec2, ipv6=True)
     named = str(vpc.ipv6[(2 << 64) + 99])
     for wanted, count in (({}, 1), ({"Ipv6AddressCount": 0}, 0), ({"Ipv6AddressCount": 2}, 2)):
-        instance = account.run(NetworkInterfaces=[{"DeviceIndex": 0, "SubnetId": vpc.public, **wanted}])
-        assert len(ipv6_of(instance["NetworkInterfaces"][0])) == count
+        wanted["SubnetId"] = vpc.public
+        for instance in (account.run(**wanted), account.run(NetworkInterfaces=[wanted | {"DeviceIndex": 0}])):
+            assert len(ipv6_of(instance["NetworkInterfaces"][0])) == count
     made = ec2.create_network_interface(SubnetId=vpc.private, Ipv6Addresses=[{"Ipv6Address": named}])[
         "NetworkInterface"
     ]
