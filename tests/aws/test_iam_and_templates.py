@@ -151,6 +151,8 @@ def test_a_launch_merges_the_request_into_its_template(account):
     assert shown["IamInstanceProfile"]["Arn"].endswith(data["IamInstanceProfile"]["Name"])
     origin = {"aws:ec2launchtemplate:id": id, "aws:ec2launchtemplate:version": "1"}
     assert {one["Key"]: one["Value"] for one in shown["Tags"]} == {"a": "1", "b": "2"} | origin
+    ec2.delete_tags(Resources=[shown["InstanceId"]])
+    assert {one["Key"] for one in account.instance(shown["InstanceId"])["Tags"]} == origin.keys()
     volumes = ec2.describe_volumes(Filters=[{"Name": "attachment.device", "Values": ["/dev/sd?"]}])["Volumes"]
     assert [(one["Size"], one["VolumeType"]) for one in volumes] == [(2, "gp3")]
 

@@ -5,6 +5,7 @@ from functools import partial
 import pytest
 
 from nova0.controller.ec2.actions.absent_resources import KINDS
+from nova0.testing import EphemeralCloud
 from tests.aws.clouds import error_of, running
 from tests.aws.vpcs import Vpc, where
 from tests.waiting import wait_until
@@ -207,3 +208,46 @@ def test_absent_kinds_of_resource_have_empty_lists(ec2):
         assert [value for name, value in describe().items() if name != "ResponseMetadata"] == [[]]
         assert error_of(describe, **{parameters.split()[0].title().replace("_", ""): ["x-1"]}) == code
     assert ec2.describe_vpc_endpoints(Filters=where("vpc-id", "vpc-1"))["VpcEndpoints"] == []
+
+
+def test_an_instance_takes_its_zone_and_its_host_name_type_from_its_subnet(account, ec2):
+    vpc_id = ec2.describe_vpcs()["Vpcs"][0]["VpcId"]
+    subnet = ec2.create_subnet(VpcId=vpc_id, CidrBlock="172.31.99.0/24", AvailabilityZone="us-east-1b")["Subnet"][
+        "SubnetId"
+    ]
+    named = [{"ResourceType": "instance", "Tags": [{"Key": "Name", "Value": "web"}]}]
+    run, modify = (
+        partial(account.run, SubnetId=subnet, TagSpecifications=named),
+        partial(ec2.modify_subnet_attribute, SubnetId=subnet),
+    )
+    assert run()["PrivateDnsName"] == "web"
+    modify(EnableResourceNameDnsARecordOnLaunch={"Value": True})
+    assert run()["PrivateDnsName"].startswith("i-")
+    modify(PrivateDnsHostnameTypeOnLaunch="ip-name")
+    assert error_of(run) == "UnsupportedOperation"
+    modify(EnableResourceNameDnsARecordOnLaunch={"Value": False})
+    assert run()["PrivateDnsName"].startswith("ip-172-31-99-")
+    in_zone = where("availability-zone-id", "use1-az2")
+    assert (
+        len(ec2.describe_instances(Filters=in_zone)["Reservations"])
+        == len(ec2.describe_volumes(Filters=in_zone)["Volumes"])
+        == 3
+    )
+
+
+def test_filters_match_values_that_the_response_omits(account, ec2):
+    ec2.create_security_group(GroupName="web", Description="web")
+    [group] = ec2.describe_security_groups(Filters=where("ip-permission.group-name", "default"))["SecurityGroups"]
+    account.run()
+    id, address = account.run()["InstanceId"], ec2.allocate_address()["AllocationId"]
+    ec2.associate_address(InstanceId=id, AllocationId=address)
+    [found] = ec2.describe_instances(Filters=where("network-interface.association.allocation-id", address))[
+        "Reservations"
+    ]
+    assert (group["GroupName"], found["Instances"][0]["InstanceId"]) == ("default", id)
+
+
+@pytest.mark.once
+def test_an_ephemeral_cloud_without_an_external_network_gets_none():
+    with EphemeralCloud(external_network=False) as cloud:
+        assert error_of(cloud.boto3_session().client("ec2").allocate_address) == "InsufficientAddressCapacity"

@@ -18,6 +18,7 @@ from nova0.controller.errors import AwsError
 
 MAX_VALUES = 200
 MAX_RESULTS = 1000
+UNREPORTED = "Unreported"  # Filters can read this member of an item, but the response omits it.
 # scripts/aws-model extracts the documented filters of each action, with their paths where the name determines one.
 DOCUMENTED: dict[str, dict[str, str]] = msgspec.json.decode(Path(__file__).with_suffix(".json").read_bytes())["filters"]
 
@@ -49,6 +50,8 @@ class Query:
         keys = [key for key in sorted(items) if key > after and all(test(items[key]) for test in tests)]
         shown = keys[: self.max_results]
         token = {"NextToken": base64.urlsafe_b64encode(shown[-1].encode()).decode()} if shown != keys else {}
+        for key in shown:
+            items[key].pop(UNREPORTED, None)
         return {member: [items[key] for key in shown], **token}
 
 

@@ -31,7 +31,8 @@ def find_network_id(account: Account) -> str | None:
 def network(account: Account) -> NetworkRow:
     if id := find_network_id(account):
         return NetworkRow.known("id", id)
-    if simulated := external.create_simulated():
+    # An ephemeral cloud lacks the network only if its user has asked for that.
+    if not account.caller.services.testing and (simulated := external.create_simulated()):
         return simulated
     message = "The cloud has no external network. An administrator can add one with `nova0 network lan FIRST-LAST`."
     raise AwsError("InsufficientAddressCapacity", message)

@@ -48,3 +48,8 @@ def shown(account: Account, id: str, zone: str | None) -> str:
     """Return the name that a resource was created with, as long as it is still in the zone that the name selected."""
     name, selected = account.record(id).data.get("zone") or (None, None)
     return name_of(account, name) if name and zone in (None, "", selected) else zone or zones.default_zone()
+
+
+def members(account: Account, name: str) -> dict[str, str]:
+    """Return the two members with which a resource names its zone."""
+    return {"AvailabilityZone": name, "AvailabilityZoneId": id_of(account, name)}

@@ -159,6 +159,7 @@ class CopyServer(Workflow[CopyState]):
             zone=spec.zone,
             metadata={key: path for key, path in source.metadata.items() if key.startswith(server_properties.MOUNT)},
             config_drive=spec.config_drive,
+            metadata_options=replace(spec.metadata_options, has_profile=False),
             networks=[{"uuid": id} for id in state.networks] or "none",
             security_groups=tuple(state.groups),
             user_data=source.user_data if oci.is_oci(spec.image_properties) else None,  # It has the environment.

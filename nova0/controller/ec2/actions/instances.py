@@ -24,7 +24,7 @@ from nova0.controller.ec2.actions import (
     tags,
     volumes,
 )
-from nova0.controller.ec2.filters import Query
+from nova0.controller.ec2.filters import UNREPORTED, Query
 from nova0.controller.ec2.kinds import INSTANCE
 from nova0.controller.ec2.registry import action
 from nova0.controller.errors import AwsError
@@ -63,6 +63,13 @@ _FILTERS = f"""
     network-interface.addresses.association.ip-owner-id={_ADDRESSES}.Association.IpOwnerId
     network-interface.addresses.association.public-dns-name={_ADDRESSES}.Association.PublicDnsName
     network-interface.addresses.association.public-ip={_ADDRESSES}.Association.PublicIp
+    network-interface.association.allocation-id={UNREPORTED}.Association.AllocationId
+    network-interface.association.association-id={UNREPORTED}.Association.AssociationId
+    network-interface.addresses.association.allocation-id={UNREPORTED}.PrivateIpAddresses.Association.AllocationId
+    network-interface.addresses.association.association-id={UNREPORTED}.PrivateIpAddresses.Association.AssociationId
+    network-interface.tag-key={UNREPORTED}.TagSet.Key network-interface.tag-value={UNREPORTED}.TagSet.Value
+    network-interface.requester-managed={UNREPORTED}.RequesterManaged
+    metadata-options.http-protocol-ipv4=MetadataOptions.HttpEndpoint
 """
 
 
@@ -72,6 +79,10 @@ def describe_instances(account: Account, query: Query, instance_ids: Sequence[st
     items = describe(account, rows)
     for id, item in items.items():
         item |= {"ReservationId": rows[id].reservation_id, "OwnerId": account.id}  # The filters need these.
+    if any(one.get("Name", "").startswith("network-interface.") for one in query.filters):
+        details = interfaces.describe(account, list(account.all(kinds.INTERFACE).values()))
+        for item in items.values():
+            item[UNREPORTED] = [details.get(one["NetworkInterfaceId"]) for one in item["NetworkInterfaces"]]
     page, reserved = query.page("Reservations", items, _FILTERS), defaultdict(list)
     for item in page["Reservations"]:
         del item["OwnerId"]
@@ -103,7 +114,7 @@ def describe_instance_status(
         alive = {one.host for one in caller.services.hosts.all() if one.alive}
         reachable = {id for id, row in rows.items() if row.cell or row.host in alive}
         items = {
-            id: {"InstanceId": id, "AvailabilityZone": placed[id], "InstanceState": _state(row)}
+            id: {"InstanceId": id, **zones.members(account, placed[id]), "InstanceState": _state(row)}
             | {"SystemStatus": check(row, id in reachable)}
             | {"InstanceStatus": check(row, id in reachable and row.power_state == PowerState.RUNNING)}
             for id, row in rows.items()
@@ -240,7 +251,7 @@ def _describe(account: Account, id: str, row: InstanceRow, nics: list[Item], dis
         "EnclaveOptions": {"Enabled": False},
         "HibernationOptions": {"Configured": False},
         "Placement": {
-            "AvailabilityZone": zones.shown(account, id, row.availability_zone),
+            **zones.members(account, zones.shown(account, id, row.availability_zone)),
             "GroupName": "",
             "Tenancy": "default",
         },

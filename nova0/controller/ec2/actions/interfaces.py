@@ -67,7 +67,7 @@ def create_network_interface(
     [port] = ports.create(account.caller, spec)
     id = INTERFACE.id_of(port.row.id)
     tags.add_requested(account, id, tag_specifications)
-    return {"NetworkInterface": _describe(account, [port.row])[id], "ClientToken": client_token or None}
+    return {"NetworkInterface": describe(account, [port.row])[id], "ClientToken": client_token or None}
 
 
 @action("network DELETE /ports/{id}")
@@ -83,7 +83,7 @@ def delete_network_interface(account: Account, network_interface_id: str) -> Non
 
 @action(fixed={"IncludeManagedResources": (True,)})
 def describe_network_interfaces(account: Account, query: Query, network_interface_ids: Sequence[str] = ()) -> Item:
-    items = _describe(account, list(account.select(INTERFACE, network_interface_ids).values()))
+    items = describe(account, list(account.select(INTERFACE, network_interface_ids).values()))
     return query.page("NetworkInterfaces", items, _FILTERS, tags="TagSet")
 
 
@@ -115,7 +115,7 @@ def describe_network_interface_attribute(account: Account, network_interface_id:
     if not attribute:
         raise bad_combination("No attributes specified.")
     port = account.get(INTERFACE, network_interface_id)
-    item = _describe(account, [port])[network_interface_id]
+    item = describe(account, [port])[network_interface_id]
     is_public = public_ips.automatic(port) or account.record(network_interface_id).data.get("wants_public_ip")
     values: dict[str, Item] = {
         "associatePublicIpAddress": {"AssociatePublicIpAddress": bool(is_public)},
@@ -238,15 +238,14 @@ def summaries(account: Account, rows: list[PortRow]) -> dict[str, Item]:
     return found
 
 
-def _describe(account: Account, rows: list[PortRow]) -> dict[str, Item]:
+def describe(account: Account, rows: list[PortRow]) -> dict[str, Item]:
     items = summaries(account, rows)
     servers = {one.uuid: one for one in rows_in(InstanceRow, "uuid", {row.device_id for row in rows})}
     elastic = {row.address: (id, row) for id, row in account.all(kinds.ADDRESS).items()}
     for row in rows:
         item = items[row.id]
         item |= {"RequesterManaged": False, "TagSet": tags.shown(account, item["NetworkInterfaceId"])}
-        item["AvailabilityZone"] = zones.shown(account, item["SubnetId"] or "", None)
-        item["AvailabilityZoneId"] = zones.id_of(account, item["AvailabilityZone"])
+        item |= zones.members(account, zones.shown(account, item["SubnetId"] or "", None))
         if row.device_owner == topology.NAT_OWNER:
             item |= {"InterfaceType": "nat_gateway", "RequesterManaged": True, "SourceDestCheck": False}
         if server := servers.get(row.device_id):

@@ -18,6 +18,7 @@ from nova0.controller.ec2.actions import (
     key_pairs,
     launch_disks,
     launch_interfaces,
+    subnets,
     tags,
     volumes,
 )
@@ -112,6 +113,9 @@ def run_instances(
         capacity_reservation_specification,
         network_performance_options,
         private_dns_name_options,
+    )
+    settings["HostnameType"] = subnets.hostname_type(
+        account, SUBNET.id_of(nics[0].subnet.id), settings.get("HostnameType")
     )
     disks = launch_disks.merged(account, image, root, block_device_mappings)
     root_image, devices = _devices(image, disks)

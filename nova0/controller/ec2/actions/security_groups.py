@@ -10,7 +10,7 @@ from nova0.controller.db.network_tables import SecurityGroupRow, SecurityGroupRu
 from nova0.controller.ec2 import kinds, permissions, topology
 from nova0.controller.ec2.account import Account, Item, in_use, invalid, missing, rows_in
 from nova0.controller.ec2.actions import tags
-from nova0.controller.ec2.filters import Query
+from nova0.controller.ec2.filters import UNREPORTED, Query
 from nova0.controller.ec2.kinds import GROUP
 from nova0.controller.ec2.registry import action
 from nova0.controller.errors import AwsError
@@ -33,6 +33,7 @@ _FILTERS = " ".join(
         "prefix-list-id": "PrefixListIds.PrefixListId",
     }.items()
 )
+_FILTERS += f" ip-permission.group-name={UNREPORTED}.ingress egress.ip-permission.group-name={UNREPORTED}.egress"
 
 
 @action("network POST /security-groups")
@@ -72,7 +73,7 @@ def describe_security_groups(
     rules = defaultdict(list)
     for rule in rows_in(SecurityGroupRuleRow, "security_group_id", [row.id for row in rows.values()]):
         rules[rule.security_group_id, rule.direction].append(rule)
-    items = {
+    items: dict[str, Item] = {
         id: {
             "GroupId": id,
             "SecurityGroupArn": kinds.arn(account, GROUP, id),
@@ -86,6 +87,11 @@ def describe_security_groups(
         }
         for id, row in rows.items()
     }
+    names = {row.id: name_of(account, row) for row in account.select(GROUP, ()).values()} if query.filters else {}
+    for (uuid, direction), own in rules.items():
+        items[GROUP.id_of(uuid)].setdefault(UNREPORTED, {})[direction] = [
+            names.get(one.remote_group_id or "") for one in own
+        ]
     return query.page("SecurityGroups", items, _FILTERS)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from nova0.controller.auth.aws_policy import access
 from nova0.controller.compute.operations.snapshot import Snapshot
 from nova0.controller.compute.service import server_actions
 from nova0.controller.db.compute_tables import InstanceRow
@@ -86,6 +87,7 @@ def create_snapshots(
 
 @action("volume DELETE /snapshots/{id}")
 def delete_snapshot(account: Account, snapshot_id: str) -> None:
+    access.require(account.caller, "ec2:DeleteSnapshot")  # DeregisterImage calls this function too.
     if (row := account.get(ANY_SNAPSHOT, snapshot_id)).status == "deleting":
         return
     if users := image_mappings.images_using(account, "snapshot_id", row.id):

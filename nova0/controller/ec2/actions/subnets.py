@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from nova0.controller.db.network_tables import SubnetRow
 from nova0.controller.ec2 import kinds, public_ips, topology, zones
-from nova0.controller.ec2.account import Account, Item, bad_combination, in_use, invalid, missing
+from nova0.controller.ec2.account import Account, Item, bad_combination, in_use, invalid, missing, unsupported
 from nova0.controller.ec2.actions import cidr_blocks, dhcp_options, route_tables, tags
 from nova0.controller.ec2.filters import Query
 from nova0.controller.ec2.kinds import SUBNET
@@ -82,7 +82,6 @@ def modify_subnet_attribute(
     enable_resource_name_dns_aaaa_record_on_launch: Item | None = None,
     private_dns_hostname_type_on_launch: str = "",
 ) -> None:
-    """The DNS options are only stored. An instance's PrivateDnsName always resolves to all of its addresses."""
     account.get(SUBNET, subnet_id)
     flags = {
         "public_ips": map_public_ip_on_launch,
@@ -100,6 +99,17 @@ def modify_subnet_attribute(
             raise invalid("PrivateDnsHostnameTypeOnLaunch must be ip-name or resource-name.")
         changes["hostname_type"] = private_dns_hostname_type_on_launch
     account.save(subnet_id, **changes)
+
+
+def hostname_type(account: Account, id: str, requested: str | None) -> str | None:
+    """Return the host name type of a new instance. Only its host name resolves, so DNS records for its ID need that."""
+    data = account.record(id).data
+    chosen = requested or data.get("hostname_type")
+    if not (data.get("a_record") or data.get("aaaa_record")):
+        return chosen
+    if chosen == "ip-name":
+        raise unsupported(f"the host name type ip-name in {id}, which enables DNS records for resource names")
+    return "resource-name"
 
 
 def default_id(account: Account) -> str | None:
@@ -126,8 +136,7 @@ def _describe(account: Account, id: str, row: SubnetRow) -> Item:
         "State": "available",
         "CidrBlock": row.cidr,
         "AvailableIpAddressCount": addresses.free_count(row),
-        "AvailabilityZone": zone,
-        "AvailabilityZoneId": zones.id_of(account, zone),
+        **zones.members(account, zone),
         "DefaultForAz": id == default_id(account),
         "MapPublicIpOnLaunch": maps_public_ips(account, id),
         "AssignIpv6AddressOnCreation": bool(ipv6 and data.get("assigns_ipv6")),

@@ -32,7 +32,11 @@ def delete_tags(account: Account, resources: list[str], tags: Sequence[Item] = (
         kind, row = _resource(account, id)
         current = of(account, id, row.name if kind in _NAMED else None)
         gone = [one.get("Key") for one in tags if one.get("Value") in (None, current.get(one.get("Key", "")))]
-        _replace(account, id, {key: value for key, value in current.items() if tags and key not in gone})
+        _replace(
+            account,
+            id,
+            {key: value for key, value in current.items() if key.startswith("aws:") or (tags and key not in gone)},
+        )
 
 
 @action()
@@ -84,7 +88,7 @@ def add(account: Account, id: str, tags: Sequence[Item]) -> None:
 
 
 def _replace(account: Account, id: str, tags: dict[str, str]) -> None:
-    if len(tags) > MAX_TAGS:
+    if sum(not key.startswith("aws:") for key in tags) > MAX_TAGS:
         raise AwsError("TagLimitExceeded", f"A resource can have at most {MAX_TAGS} tags.")
     kind, row = _resource(account, id)
     name = tags.get(NAME, "").strip() and tags[NAME]

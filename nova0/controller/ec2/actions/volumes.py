@@ -87,10 +87,10 @@ def describe_volumes(account: Account, query: Query, volume_ids: Sequence[str] =
 
 @action(fixed=ALL_RESOURCES)
 def describe_volume_status(account: Account, query: Query, volume_ids: Sequence[str] = ()) -> Item:
-    items = {}
+    items: dict[str, Item] = {}
     for id, one in _describe(account, account.select(ANY_VOLUME, volume_ids)).items():
         status, check = ("impaired", "failed") if one["State"] == "error" else ("ok", "passed")
-        items[id] = {"VolumeId": id, "AvailabilityZone": one["AvailabilityZone"], "Actions": [], "Events": []}
+        items[id] = {"VolumeId": id, **zones.members(account, one["AvailabilityZone"]), "Actions": [], "Events": []}
         items[id]["VolumeStatus"] = {"Status": status, "Details": [{"Name": "io-enabled", "Status": check}]}
     return query.page("VolumeStatuses", items, tags="")
 
@@ -207,7 +207,7 @@ def _describe(account: Account, rows: dict[str, VolumeRow | InstanceRow]) -> dic
             attached[one.volume_id].append(_attachment(account, server, one))
     return {
         id: {"VolumeId": id, "OwnerId": account.id, "CreateTime": timestamp(row.created_at)}
-        | {"VolumeArn": f"arn:aws:ec2:{account.region}:{account.id}:volume/{id}"}
+        | {"VolumeArn": kinds.arn(account, VOLUME, id)}
         | {"SnapshotId": account.record(id).data.get("snapshot", "")}
         | volume_settings.shown(volume_settings.of(account, id, row), size_of(row))
         | (_volume(account, id, row, attached[row.id]) if isinstance(row, VolumeRow) else _root_disk(account, id, row))
@@ -218,7 +218,7 @@ def _describe(account: Account, rows: dict[str, VolumeRow | InstanceRow]) -> dic
 def _volume(account: Account, id: str, row: VolumeRow, attached: list[Item]) -> Item:
     return {
         "State": _state(row, bool(attached)),
-        "AvailabilityZone": zones.shown(account, id, row.zone),
+        **zones.members(account, zones.shown(account, id, row.zone)),
         "Encrypted": bool(row.key_id),
         "MultiAttachEnabled": row.multiattach,
         "Attachments": attached,
@@ -229,7 +229,7 @@ def _volume(account: Account, id: str, row: VolumeRow, attached: list[Item]) -> 
 def _root_disk(account: Account, id: str, server: InstanceRow) -> Item:
     return {
         "State": "error" if server.vm_state == VmState.ERROR and not server.launched_at else "in-use",
-        "AvailabilityZone": zones.shown(account, kinds.instance_id(server), server.availability_zone),
+        **zones.members(account, zones.shown(account, kinds.instance_id(server), server.availability_zone)),
         "Encrypted": False,
         "MultiAttachEnabled": False,
         "Attachments": attachments_of(account, server),
