@@ -6,9 +6,11 @@ import re
 from collections.abc import Callable
 from typing import Any
 
+from nova0.controller.auth.aws_policy.conditions import Keys
 from nova0.controller.caller import Caller, transactional
 from nova0.controller.errors import AwsError
-from nova0.controller.s3 import access, files, quotas
+from nova0.controller.s3 import access, acls, configuration, errors, files, quotas, versions
+from nova0.controller.s3.settings import Settings
 from nova0.controller.s3.tables import BucketRow, FileRow, ObjectRow, UploadRow
 
 MAX_TAGS = 50
@@ -21,78 +23,89 @@ def is_name(text: str) -> bool:
 
 def owned(caller: Caller) -> list[BucketRow]:
     """Return the buckets of the caller's project by name."""
-    project_id = caller.context.project_id
-    if not project_id or not access.is_allowed(caller, access.READ, project_id):
-        raise access.denied()
+    project_id = access.own_project(caller, "ListAllMyBuckets", "*")
     return caller.store.read(lambda: BucketRow.where("project_id = ? ORDER BY name", project_id))
 
 
-def get(caller: Caller, name: str, call: str = access.READ) -> BucketRow:
-    return caller.store.read(lambda: access.bucket(caller, call, name))
+def get(caller: Caller, name: str, action: str, keys: Keys | None = None) -> BucketRow:
+    """Return a bucket on which the caller may perform an IAM action."""
+    return caller.store.read(lambda: access.bucket(caller, action, name, keys))
 
 
 @transactional
-def create(caller: Caller, name: str, *, region: str, public: bool, tags: dict[str, str]) -> None:
+def create(
+    caller: Caller, name: str, *, region: str, settings: Settings, tags: dict[str, str], keys: Keys | None = None
+) -> None:
     """Create a bucket. As in us-east-1, repeating that without a region succeeds."""
-    project_id = caller.context.project_id
-    if not project_id or not access.is_allowed(caller, access.WRITE, project_id):
-        raise access.denied()
+    keys = {**(keys or {}), "s3:LocationConstraint": region or ()}
+    project_id = access.own_project(caller, "CreateBucket", name, keys)
+    for action, is_needed in (
+        ("PutBucketAcl", settings.acl != acls.PRIVATE),
+        ("PutBucketOwnershipControls", bool(settings.ownership)),
+        ("TagResource", bool(tags)),
+    ):
+        if is_needed:
+            access.own_project(caller, action, name, keys)
     if not is_name(name):
         raise AwsError("InvalidBucketName", "A bucket name has 3 to 63 lowercase letters, digits, dots and hyphens.")
     check_tags(tags, MAX_TAGS)
     if (row := BucketRow.one("name", name)) is None:
         quotas.check(project_id, buckets=1)
-        BucketRow.create(name=name, project_id=project_id, region=region, public=public, tags=tags)
+        row = BucketRow.create(name=name, project_id=project_id, region=region, settings=settings, tags=tags)
+        configuration.check(row, settings)
     elif row.project_id != project_id:
         raise AwsError("BucketAlreadyExists", "Another project has a bucket with this name.", 409)
-    elif region or row.region or tags or public != row.public:
+    elif region or row.region or tags or settings.acl != row.settings.acl or settings.ownership:
         raise AwsError("BucketAlreadyOwnedByYou", "You already own this bucket.", 409)
 
 
 @transactional
-def set_public(caller: Caller, name: str, public: bool) -> None:
-    BucketRow.change({"name": access.bucket(caller, access.WRITE, name).name}, public=public)
-
-
-@transactional
-def change_tags(caller: Caller, name: str, change: Callable[[dict[str, Any]], dict[str, str]]) -> None:
+def change_tags(caller: Caller, name: str, action: str, change: Callable[[dict[str, Any]], dict[str, str]]) -> None:
     """Replace the tags with the result of `change`, which receives the current ones."""
-    tags = change(access.bucket(caller, access.WRITE, name).tags)
+    tags = change(access.bucket(caller, action, name).tags)
     check_tags(tags, MAX_TAGS)
     BucketRow.change({"name": name}, tags=tags)
 
 
-def delete(caller: Caller, name: str, *, force: bool = False) -> None:
-    """Delete a bucket and its unfinished uploads. Only `force` deletes objects, which takes several transactions."""
+def delete(caller: Caller, name: str) -> None:
+    """Delete a bucket that has no versions, together with its unfinished uploads."""
 
-    def delete_some() -> tuple[list[FileRow], bool]:
-        row = access.bucket(caller, access.DELETE, name)
-        objects = ObjectRow.where("bucket = ? LIMIT ?", name, files.BATCH)
-        if objects and not force:
-            raise AwsError("BucketNotEmpty", "The bucket that you tried to delete is not empty.", 409)
-        released = [file for one in objects for file in files.release(one.data_id)]
-        for one in objects:
-            one.delete_instance()
-        if objects:
-            count(row, objects=-len(objects), size=-sum(one.size for one in objects))
-            return released, False
-        for upload in UploadRow.where("bucket = ?", name):
-            released += files.release(upload.id)
-            upload.delete_instance()
-        row.delete_instance()
-        return released, True
+    def commit() -> list[FileRow]:
+        bucket = access.bucket(caller, "DeleteBucket", name)
+        if _oldest_versions(name, 1):
+            advice = " Delete all versions and delete markers first." if bucket.settings.versioning else ""
+            raise AwsError("BucketNotEmpty", f"The bucket that you tried to delete is not empty.{advice}", 409)
+        return _delete_empty(bucket)
 
-    is_done = False
-    while not is_done:
-        released, is_done = caller.store.write(delete_some)
-        files.remove(caller.store, caller.services.state_dir, released)
+    files.remove(caller.store, caller.services.state_dir, caller.store.write(commit))
 
 
-def count(row: BucketRow, *, objects: int = 0, size: int = 0) -> None:
-    """Add to a bucket's usage within the quota. Call it in the transaction that read `row`."""
-    quotas.check(row.project_id, objects=objects, size=size)
-    row.objects, row.size = row.objects + objects, row.size + size
-    BucketRow.change({"name": row.name}, objects=row.objects, size=row.size)
+def empty(caller: Caller, name: str) -> None:
+    """Destroy all versions in a bucket, in several transactions. Stop at one that the caller may not delete."""
+
+    def delete_some() -> list[FileRow] | None:
+        bucket, rows = access.bucket(caller, "ListBucketVersions", name), _oldest_versions(name, files.BATCH)
+        for row in rows:
+            access.check(caller, "DeleteObject", bucket, row.key)
+            if bucket.settings.versioning:
+                access.check(caller, "DeleteObjectVersion", bucket, row.key, keys={"s3:VersionId": row.version_id})
+        return _remove(bucket, rows) if rows else None
+
+    _repeat(caller, delete_some)
+
+
+def purge(caller: Caller, name: str) -> None:
+    """Delete a bucket with its contents, unless it is gone already. Its policy cannot prevent this."""
+
+    def delete_some() -> list[FileRow] | None:
+        if (bucket := BucketRow.one("name", name)) is None:
+            return None
+        if not access.has_role(caller, "DeleteBucket", bucket.project_id):
+            raise errors.denied()
+        rows = _oldest_versions(name, files.BATCH)
+        return _remove(bucket, rows) if rows else _delete_empty(bucket)
+
+    _repeat(caller, delete_some)
 
 
 def check_tags(tags: dict[str, str], max_count: int) -> None:
@@ -103,10 +116,26 @@ def check_tags(tags: dict[str, str], max_count: int) -> None:
             raise AwsError("InvalidTag", "A tag's key has 1 to 128 printable characters, and its value at most 256.")
 
 
-def purge(caller: Caller, name: str) -> None:
-    """Delete a bucket with its objects, unless it is gone already."""
-    try:
-        delete(caller, name, force=True)
-    except AwsError as error:
-        if error.kind != "NoSuchBucket":
-            raise
+def _repeat(caller: Caller, transaction: Callable[[], list[FileRow] | None]) -> None:
+    while (released := caller.store.write(transaction)) is not None:
+        files.remove(caller.store, caller.services.state_dir, released)
+
+
+def _oldest_versions(name: str, count: int) -> list[ObjectRow]:
+    """Return versions in an order in which deleting them never makes an older one current."""
+    return ObjectRow.where('bucket = ? ORDER BY "key" DESC, ordinal DESC LIMIT ?', name, count)
+
+
+def _remove(bucket: BucketRow, rows: list[ObjectRow]) -> list[FileRow]:
+    edit = versions.Edit(bucket)
+    for row in rows:
+        edit.remove(row)
+    return edit.finish()
+
+
+def _delete_empty(bucket: BucketRow) -> list[FileRow]:
+    edit = versions.Edit(bucket)
+    for upload in UploadRow.where("bucket = ?", bucket.name):
+        edit.abort(upload)
+    bucket.delete_instance()
+    return edit.finish()

@@ -10,7 +10,8 @@ from functools import cache
 from typing import Any
 
 _CRCS = {"CRC32": ("CRC32", 4), "CRC32C": ("CRC32C", 4), "CRC64NVME": ("CRC64-NVME", 8)}  # The model and its bytes.
-ALGORITHMS = (*_CRCS, "SHA1", "SHA256")
+HASHES = ("MD5", "SHA1", "SHA256", "SHA512")
+ALGORITHMS = (*_CRCS, *HASHES)
 
 
 class Checksum:
@@ -18,7 +19,7 @@ class Checksum:
 
     def __init__(self, algorithm: str) -> None:
         self._algorithm, self._crc = algorithm, 0
-        self._hash = hashlib.new(algorithm.lower()) if algorithm.startswith("SHA") else None
+        self._hash = hashlib.new(algorithm.lower(), usedforsecurity=False) if algorithm in HASHES else None
 
     def update(self, data: bytes) -> None:
         if self._hash:

@@ -41,7 +41,7 @@ class Content:
     """Data to be stored. `verify` receives the file's row after the last piece, and raises if a digest is wrong."""
 
     pieces: Iterable[bytes]
-    length: int
+    length: int  # For a form, this is a close lower bound.
     verify: Callable[[FileRow], None] = lambda row: None
 
 
@@ -55,7 +55,7 @@ def received(state_dir: Path, content: Content, *, algorithm: str, encrypted: bo
     file_id, key = secrets.token_hex(16), secrets.token_bytes(32) if encrypted else b""
     marker, final = state_dir / DIRECTORY / "incoming" / file_id, path(state_dir, file_id)
     md5, checksum, cipher = hashlib.md5(usedforsecurity=False), Checksum(algorithm), key and _cipher(key, 0)
-    row = FileRow(id=file_id, data_id=file_id, size=content.length)
+    row = FileRow(id=file_id, data_id=file_id, size=0)
 
     def write(piece: bytes) -> None:
         _check_space(marker.parent, len(piece))
@@ -75,6 +75,7 @@ def received(state_dir: Path, content: Content, *, algorithm: str, encrypted: bo
         try:
             for piece in content.pieces:
                 offload(write, piece)
+                row.size += len(piece)
             row.etag, row.checksum = md5.hexdigest(), checksum.value()
             content.verify(row)
             offload(finish)

@@ -17,10 +17,10 @@ SPEC = ServiceSpec(
         Quota("s3_objects", 1_000_000, "Maximum S3 objects per project."),
         Quota("s3_size_mb", 102_400, "Maximum total size of a project's S3 objects, in MiB."),
     ),
-    periodic=(Every(3600, "s3.files:sweep"),),
+    periodic=(Every(3600, "s3.files:sweep"), Every(3600, "s3.expiration:run")),
     events=(Events("buckets"),),
     data=(Data(state_files.OBJECTS, "s3.file_index:ObjectIndex", "S3 object"),),
-    omitted=(Omitted("S3 object", "s3_object"),),
+    omitted=(Omitted("S3 object", "s3_object", "data_id != ''"),),
     hooks={"carry_over_revocations": "s3.revocations:carry_over"},
     owned=(Owned("buckets", "s3_bucket", "s3.buckets:purge", quota="s3_buckets", id="name"),),
 )

@@ -7,9 +7,12 @@ import secrets
 from itertools import pairwise
 from typing import NamedTuple
 
+from msgspec import structs
+
+from nova0.controller.auth.aws_policy.conditions import Keys
 from nova0.controller.caller import Caller, transactional
 from nova0.controller.errors import AwsError
-from nova0.controller.s3 import access, buckets, checksums, files, objects, quotas
+from nova0.controller.s3 import access, checksums, files, objects, quotas, versions
 from nova0.controller.s3.tables import Attributes, BucketRow, FileRow, ObjectRow, UploadRow
 
 MAX_PARTS = 10_000
@@ -21,6 +24,7 @@ class Target(NamedTuple):
     bucket: str
     key: str
     upload_id: str
+    copy_source: str = ""  # Policies can restrict the object from which a part is copied.
 
 
 class Part(NamedTuple):
@@ -31,10 +35,26 @@ class Part(NamedTuple):
     checksum: str = ""
 
 
+class Expected(NamedTuple):
+    """What the client says about the completed object. Each value can be empty."""
+
+    checksum: str
+    checksum_type: str
+    size: str
+
+    def check(self, row: ObjectRow) -> None:
+        if row.checksum and self.checksum.partition("-")[0] not in ("", row.checksum.partition("-")[0]):
+            raise AwsError("BadDigest", "The checksum does not match the parts.")
+        if row.checksum and self.checksum_type not in ("", row.attributes.checksum_type):
+            raise AwsError("BadDigest", f"The upload has the checksum type {row.attributes.checksum_type}.")
+        if self.size not in ("", str(row.size)):
+            raise AwsError("InvalidRequest", f"The parts have {row.size} bytes, which is not x-amz-mp-object-size.")
+
+
 @transactional
-def create(caller: Caller, bucket: str, key: str, attributes: Attributes) -> UploadRow:
-    access.bucket(caller, access.WRITE, bucket)
-    objects.check_new(key, attributes)
+def create(caller: Caller, bucket: str, key: str, attributes: Attributes, keys: dict[str, str]) -> UploadRow:
+    attributes = structs.replace(attributes, condition_keys=keys)
+    attributes = objects.admit(caller, access.find(bucket), key, attributes, keys)
     if UploadRow.select().where(UploadRow.bucket == bucket).count() >= MAX_PER_BUCKET:
         message = f"A bucket can have {MAX_PER_BUCKET} unfinished multipart uploads. Complete or abort some."
         raise AwsError("QuotaExceeded", message, 403)
@@ -44,36 +64,39 @@ def create(caller: Caller, bucket: str, key: str, attributes: Attributes) -> Upl
 def unfinished(caller: Caller, bucket: str) -> tuple[BucketRow, list[UploadRow]]:
     """Return a bucket and its uploads, ordered by key and ID."""
     order = 'bucket = ? ORDER BY "key", id'
-    return caller.store.read(lambda: (access.bucket(caller, access.READ, bucket), UploadRow.where(order, bucket)))
+    return caller.store.read(
+        lambda: (access.bucket(caller, "ListBucketMultipartUploads", bucket), UploadRow.where(order, bucket))
+    )
 
 
-def get(caller: Caller, target: Target, call: str) -> UploadRow:
-    return caller.store.read(lambda: _find(caller, target, call)[1])
+def get(caller: Caller, target: Target) -> UploadRow:
+    """Return an upload to which the caller may add parts."""
+    return caller.store.read(lambda: _find(caller, target, "PutObject")[1])
 
 
 def parts(caller: Caller, target: Target) -> tuple[UploadRow, list[FileRow]]:
-    return caller.store.read(lambda: (_find(caller, target, access.READ)[1], files.of(target.upload_id)))
+    return caller.store.read(lambda: (_find(caller, target, "ListMultipartUploadParts")[1], files.of(target.upload_id)))
 
 
 def put_part(caller: Caller, target: Target, number: int, content: files.Content, algorithm: str) -> FileRow:
     """Store a part, in place of an earlier one with this number. `algorithm` names the checksum to compute."""
     if not 1 <= number <= MAX_PARTS:
         raise AwsError("InvalidArgument", f"The part number must be between 1 and {MAX_PARTS}.")
-    objects.check_length(content)
+    objects.check_length(content.length)
 
-    def look_up() -> tuple[BucketRow, UploadRow, list[FileRow], int]:
-        owner, upload = _find(caller, target, access.WRITE)
+    def look_up() -> tuple[BucketRow, UploadRow, list[FileRow]]:
+        owner, upload = _find(caller, target, "PutObject")
         earlier = FileRow.where("data_id = ? AND number = ?", upload.id, number)
-        growth = content.length - sum(one.size for one in earlier)
-        quotas.check(owner.project_id, size=growth)
-        return owner, upload, earlier, growth
+        quotas.check(owner.project_id, size=content.length - sum(one.size for one in earlier))
+        return owner, upload, earlier
 
     def commit() -> list[FileRow]:
-        owner, upload, earlier, growth = look_up()
-        released = [files.release_part(one) for one in earlier]
-        buckets.count(owner, size=growth)
-        FileRow.create(**file.__data__ | {"data_id": upload.id, "number": number})
-        return released
+        owner, upload, earlier = look_up()
+        edit = versions.Edit(owner)
+        edit.release([files.release_part(one) for one in earlier])
+        file.data_id, file.number = upload.id, number
+        edit.add_file(file)
+        return edit.finish()
 
     attributes, state_dir = caller.store.read(look_up)[1].attributes, caller.services.state_dir
     if attributes.algorithm not in ("", algorithm):
@@ -85,22 +108,24 @@ def put_part(caller: Caller, target: Target, number: int, content: files.Content
 
 
 def complete(
-    caller: Caller, target: Target, listed: list[Part], precondition: objects.Precondition, checksum: str = ""
+    caller: Caller, target: Target, listed: list[Part], precondition: objects.Precondition, expected: Expected
 ) -> ObjectRow:
     """Create the object from the listed parts and discard the others. Repeating this returns the same object."""
 
     def commit() -> tuple[ObjectRow, list[FileRow]]:
-        access.bucket(caller, access.WRITE, target.bucket)
-        if (done := objects.find(target.bucket, target.key)) and done.data_id == target.upload_id:
+        if (done := versions.current(target.bucket, target.key)) and done.data_id == target.upload_id:
+            access.check(caller, "PutObject", access.find(target.bucket), target.key, keys=_keys_of(done.attributes))
             return done, []
-        owner, upload = _find(caller, target, access.WRITE)
+        owner, upload = _find(caller, target, "PutObject")
         stored = {one.number: one for one in files.of(upload.id)}
         row = _assemble(upload, listed, stored)
-        if checksum and row.checksum and checksum.partition("-")[0] != row.checksum.partition("-")[0]:
-            raise AwsError("BadDigest", "The checksum does not match the parts.")
-        unlisted = [files.release_part(stored[number]) for number in stored.keys() - {one.number for one in listed}]
+        expected.check(row)
+        precondition(versions.current(target.bucket, target.key))
         upload.delete_instance()
-        return row, unlisted + objects.replace(owner, row, precondition, added_bytes=-sum(one.size for one in unlisted))
+        edit = versions.Edit(owner)
+        edit.release([files.release_part(stored[number]) for number in stored.keys() - {one.number for one in listed}])
+        edit.add(row)
+        return row, edit.finish(check_quota=True)
 
     row, released = caller.store.write(commit)
     files.remove(caller.store, caller.services.state_dir, released)
@@ -109,20 +134,25 @@ def complete(
 
 def abort(caller: Caller, target: Target) -> None:
     def commit() -> list[FileRow]:
-        owner, upload = _find(caller, target, access.WRITE)
-        released = files.release(upload.id)
-        buckets.count(owner, size=-sum(one.size for one in released))
-        upload.delete_instance()
-        return released
+        owner, upload = _find(caller, target, "AbortMultipartUpload")
+        edit = versions.Edit(owner)
+        edit.abort(upload)
+        return edit.finish()
 
     files.remove(caller.store, caller.services.state_dir, caller.store.write(commit))
 
 
-def _find(caller: Caller, target: Target, call: str) -> tuple[BucketRow, UploadRow]:
-    owner, upload = access.bucket(caller, call, target.bucket), UploadRow.one("id", target.upload_id)
+def _find(caller: Caller, target: Target, action: str) -> tuple[BucketRow, UploadRow]:
+    owner, upload = access.find(target.bucket), UploadRow.one("id", target.upload_id)
+    keys = _keys_of(upload.attributes) if upload and action == "PutObject" else {}
+    access.check(caller, action, owner, target.key, keys={**keys, "s3:x-amz-copy-source": target.copy_source or ()})
     if upload is None or (upload.bucket, upload.key) != (target.bucket, target.key):
         raise AwsError("NoSuchUpload", "The multipart upload does not exist. It may be completed or aborted.", 404)
     return owner, upload
+
+
+def _keys_of(attributes: Attributes) -> Keys:
+    return {**attributes.condition_keys, **objects.tag_keys(attributes.tags)}
 
 
 def _assemble(upload: UploadRow, listed: list[Part], stored: dict[int, FileRow]) -> ObjectRow:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import mimetypes
 from collections.abc import Iterator
 from contextlib import closing
+from dataclasses import replace
 from typing import Any
 
 from nova0.config import CONF
@@ -15,6 +16,7 @@ from nova0.controller.api.aws import routing  # noqa: F401 - It declares the opt
 from nova0.controller.api.http import bodies
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
+from nova0.controller.auth.aws_policy.requester import Requester
 from nova0.controller.errors import ApiError, BadRequest, Conflict, Forbidden
 from nova0.controller.formats import validation as v
 from nova0.controller.formats.times import timestamp
@@ -58,7 +60,7 @@ def update_quotas(request: Request, project_id: str) -> dict[str, Any]:
 
 @route("GET", "/buckets", needs="reader", returns={"buckets": list})
 def list_buckets(request: Request) -> dict[str, Any]:
-    from nova0.controller.s3 import buckets
+    from nova0.controller.s3 import access, buckets
 
     return {
         "buckets": [
@@ -66,7 +68,8 @@ def list_buckets(request: Request) -> dict[str, Any]:
                 "name": row.name,
                 "objects": row.objects,
                 "size": row.size,
-                "public": row.public,
+                "public": access.is_public(row),
+                "versioning": row.settings.versioning.status if row.settings.versioning else None,
                 "created_at": timestamp(row.created_at),
             }
             for row in buckets.owned(request)
@@ -86,7 +89,7 @@ def list_objects(request: Request, name: str) -> dict[str, Any]:
     from nova0.controller.s3 import listing
 
     prefix, marker = request.query.get("prefix") or "", request.query.get("marker") or ""
-    page = listing.page(request, name, prefix=prefix, delimiter="/", after=marker, limit=PAGE_SIZE)
+    page = listing.page(_caller(request), name, listing.Query(prefix, "/", marker, PAGE_SIZE))
     found = [{"key": row.key, "size": row.size, "modified_at": timestamp(row.modified_at)} for row in page.objects]
     return {"objects": found, "prefixes": page.prefixes, "next_marker": page.next_marker}
 
@@ -95,7 +98,7 @@ def list_objects(request: Request, name: str) -> dict[str, Any]:
 def download(request: Request, name: str) -> Answer:
     from nova0.controller.s3 import objects
 
-    row, reader = objects.open_for_reading(request, name, request.query.get("key") or "")
+    row, reader = objects.open_for_reading(_caller(request), name, request.query.get("key") or "")
 
     def blocks() -> Iterator[bytes]:
         with closing(reader):
@@ -108,9 +111,10 @@ def download(request: Request, name: str) -> Answer:
 @route("POST", "/buckets", needs="member", success=204, also=(409,), body=v.obj({"name": v.NAME}, ["name"]))
 def create_bucket(request: Request) -> None:
     from nova0.controller.s3 import buckets
+    from nova0.controller.s3.settings import Settings
 
     _require_s3()
-    buckets.create(request, request.body["name"], region="", public=False, tags={})
+    buckets.create(request, request.body["name"], region="", settings=Settings(), tags={})
 
 
 @route("DELETE", "/buckets/<name>", needs="member", success=204, also=(409,))
@@ -118,7 +122,15 @@ def delete_bucket(request: Request, name: str) -> None:
     """Delete a bucket, which must be empty."""
     from nova0.controller.s3 import buckets
 
-    buckets.delete(request, name)
+    buckets.delete(_caller(request), name)
+
+
+@route("DELETE", "/buckets/<name>/objects", needs="member", success=204)
+def empty_bucket(request: Request, name: str) -> None:
+    """Permanently delete all objects of a bucket, with their versions and delete markers."""
+    from nova0.controller.s3 import buckets
+
+    buckets.empty(_caller(request), name)
 
 
 @route(
@@ -147,7 +159,9 @@ def upload(request: Request, name: str) -> None:
             raise ApiError(411, "An object must be sent with a Content-Length.")
         content_type = mimetypes.types_map.get("." + key.rpartition(".")[2].lower(), _BYTES)
         content = files.Content(pieces=request.stream(), length=length)
-        objects.put(request, name, key, content, Attributes(headers={"content-type": content_type}), refuse_existing)
+        objects.put(
+            _caller(request), name, key, content, Attributes(headers={"content-type": content_type}), refuse_existing
+        )
     except BaseException:
         request.environ["nova0.unread"] = True
         raise
@@ -157,7 +171,12 @@ def upload(request: Request, name: str) -> None:
 def delete_object(request: Request, name: str) -> None:
     from nova0.controller.s3 import objects
 
-    objects.delete(request, name, [_key(request)])
+    objects.delete(_caller(request), name, objects.Deletion(_key(request)))
+
+
+def _caller(request: Request) -> Request:
+    """Return the request with the properties of its connection, which a bucket's policy can test."""
+    return replace(request, aws=Requester(request.environ))
 
 
 def _key(request: Request) -> str:

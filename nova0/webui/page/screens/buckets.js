@@ -38,6 +38,7 @@ function create() {
 }
 
 const removeBucket = ({ name }) => confirmDelete(t("Delete this bucket?"), name, () => nova0.delete(pathOf(name)));
+const emptyBucket = ({ name }) => confirmDelete(t("Permanently delete all objects in this bucket, with all their versions?"), name, () => nova0.delete(`${pathOf(name)}/objects`));
 const removeObject = (bucket, { key }) => confirmDelete(t("Delete this object?"), `${bucket}/${key}`, () => nova0.delete(`${pathOf(bucket)}/content`, { key }));
 
 function Objects({ bucket, prefix, marker }) {
@@ -65,11 +66,11 @@ function Objects({ bucket, prefix, marker }) {
 function List() {
   const state = useData(["buckets"], async () => (await nova0.get("/buckets")).buckets);
   const columns = [
-    { title: t("Name"), class: "main", order: (one) => one.name, cell: (one) => html`<a href=${link(one.name)}>${one.name}</a> ${one.public && html`<${Badge} tone="busy">${t("Public")}<//>`}` },
+    { title: t("Name"), class: "main", order: (one) => one.name, cell: (one) => html`<a href=${link(one.name)}>${one.name}</a> ${one.public && html`<${Badge} tone="busy">${t("Public")}<//>`} ${one.versioning && html`<${Badge}>${t("Versioned")}<//>`}` },
     { title: t("Objects"), order: (one) => one.objects, cell: (one) => one.objects },
     sizeColumn(),
     timeColumn(t("Created"), (one) => one.created_at),
-    may("member") && buttonsColumn((one) => [[t("Delete"), () => removeBucket(one), "destructive"]]),
+    may("member") && buttonsColumn((one) => [one.objects > 0 && [t("Empty"), () => emptyBucket(one), "destructive"], [t("Delete"), () => removeBucket(one), "destructive"]]),
   ];
   const empty = { icon: "buckets", title: t("No buckets yet."), text: t("A bucket stores files. Upload them here, or with an S3 client and an access key.") };
   const actions = html`<a class="button" href="#/keys">${t("AWS access keys")}</a>${may("member") && html`<button class="primary" onClick=${create}>${t("Create a bucket")}</button>`}`;

@@ -6,14 +6,14 @@ import base64
 import hashlib
 import re
 from collections.abc import Iterator
+from typing import Any
 
 from nova0.controller.api.aws import signing
-from nova0.controller.api.aws.message import Message
-from nova0.controller.api.aws.s3.documents import not_implemented
 from nova0.controller.api.http import bodies
 from nova0.controller.errors import ApiError, AwsError
 from nova0.controller.numbers import whole
 from nova0.controller.s3 import checksums, files
+from nova0.controller.s3.errors import not_implemented
 from nova0.controller.s3.tables import FileRow
 from nova0.system.threads import let_others
 
@@ -31,8 +31,8 @@ _DECODED_LENGTH = "x-amz-decoded-content-length"
 class Body:
     """The body of one request. `algorithm` names the additional checksum that the client sends, if any."""
 
-    def __init__(self, message: Message, signature: signing.Signature | None) -> None:
-        self._environ, self._headers, self._signature = message.environ, message.headers, signature
+    def __init__(self, environ: dict[str, Any], headers: dict[str, str], signature: signing.Signature | None) -> None:
+        self._environ, self._headers, self._signature = environ, headers, signature
         self._hash = self._headers.get("x-amz-content-sha256", UNSIGNED)
         self._trailers: dict[str, str] = {}
         names = {*self._headers, self._headers.get("x-amz-trailer", "").lower()}
@@ -54,18 +54,18 @@ class Body:
         length = whole(self._headers.get(name, ""), most=1 << 62)
         if length is None:
             raise AwsError("MissingContentLength", f"The header {name} is required.", 411)
-        return files.Content(pieces=self._exactly(length), length=length, verify=self._verify_file)
+        return files.Content(pieces=self._exactly(length), length=length, verify=self.verify_file)
 
-    def document(self, *, has_checksum: bool = True) -> bytes:
+    def document(self, *, has_checksum: bool = True, max_bytes: int = MAX_DOCUMENT_BYTES) -> bytes:
         """Read a small body. `has_checksum` is False if the checksum header is about something else."""
         self._check_framing()
         data = bytearray()
-        too_large = AwsError("MaxMessageLengthExceeded", f"An XML body can have at most {MAX_DOCUMENT_BYTES} bytes.")
-        if (bodies.declared_length(self._environ) or 0) > MAX_DOCUMENT_BYTES:
+        too_large = AwsError("MaxMessageLengthExceeded", f"This document can have at most {max_bytes} bytes.")
+        if (bodies.declared_length(self._environ) or 0) > max_bytes:
             raise too_large
         for piece in self._pieces():
             data += piece
-            if len(data) > MAX_DOCUMENT_BYTES:
+            if len(data) > max_bytes:
                 raise too_large
         checksum = checksums.Checksum(self.algorithm)
         checksum.update(bytes(data))
@@ -82,7 +82,7 @@ class Body:
         if is_framed and headers.get(_DECODED_LENGTH, "unknown") != headers.get("content-length"):
             raise AwsError("InvalidRequest", "An aws-chunked body needs a STREAMING value in x-amz-content-sha256.")
 
-    def _verify_file(self, row: FileRow) -> None:
+    def verify_file(self, row: FileRow) -> None:
         self._verify(bytes.fromhex(row.etag), row.checksum)
 
     def _verify(self, md5: bytes, checksum: str | None) -> None:

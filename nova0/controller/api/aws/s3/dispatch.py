@@ -4,16 +4,28 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable
+from functools import partial
 from typing import Any
 
 from nova0.controller.api.aws import signing
 from nova0.controller.api.aws.message import Message, Response, printable
-from nova0.controller.api.aws.s3 import buckets, documents, downloads, lists, multipart, objects
+from nova0.controller.api.aws.s3 import (
+    buckets,
+    cors,
+    documents,
+    downloads,
+    forms,
+    lists,
+    multipart,
+    objects,
+    request_headers,
+    settings,
+)
 from nova0.controller.api.aws.s3.body import UNSIGNED, Body
 from nova0.controller.api.aws.s3.call import Call
 from nova0.controller.errors import ApiError, AwsError
-from nova0.controller.identity import signers
-from nova0.controller.s3 import access
+from nova0.controller.s3 import checksums, errors
+from nova0.controller.s3.tables import BucketRow
 from nova0.controller.services import Services
 
 # Each operation is identified by its method and by the query parameter that names a subresource.
@@ -32,6 +44,14 @@ _ON_BUCKET: Operations = {
     ("PUT", "tagging"): buckets.set_tags,
     ("DELETE", "tagging"): buckets.set_tags,
     ("POST", "delete"): objects.delete_many,
+    ("GET", "policy"): settings.get_policy,
+    ("PUT", "policy"): settings.put_policy,
+    ("DELETE", "policy"): settings.delete_policy,
+    ("GET", "policyStatus"): settings.get_policy_status,
+    **{("GET", name): partial(settings.get, name) for name in settings.STORED},
+    **{("PUT", name): partial(settings.put, name) for name in settings.STORED},
+    **{("DELETE", name): partial(settings.delete, name) for name, kind in settings.STORED.items() if kind.missing},
+    **{(verb, name): partial(settings.absent, name) for name in settings.ABSENT for verb in ("GET", "PUT", "DELETE")},
 }
 _ON_OBJECT: Operations = {
     ("GET", ""): downloads.get,
@@ -50,27 +70,10 @@ _ON_OBJECT: Operations = {
     ("POST", "uploadId"): multipart.complete,
     ("DELETE", "uploadId"): multipart.abort,
 }
-_SETTINGS = {*buckets.MISSING_SETTINGS, *buckets.EMPTY_SETTINGS}
-_SUBRESOURCES = {name for _, name in (*_ON_BUCKET, *_ON_OBJECT)} | _SETTINGS
-_AUTHENTICATION = ("AWSAccessKeyId", "Signature", "Expires", "content-type", "content-md5", "x-id", "versionId")
-_V4_PARAMETERS = {
-    f"x-amz-{one}" for one in ("algorithm", "credential", "date", "expires", "signedheaders", "signature")
-}
-# A header that begins like a key of this table asks for a missing feature, unless it has one of the listed values.
-_RESTRICTED_HEADERS: dict[str, tuple[str, ...]] = {
-    "x-amz-bucket-object-lock-enabled": ("false",),
-    "x-amz-copy-source-server-side-encryption": (),
-    "x-amz-grant-": (),
-    "x-amz-if-match-": (),
-    "x-amz-object-lock-": (),
-    "x-amz-object-ownership": ("bucketownerpreferred", "objectwriter"),
-    "x-amz-server-side-encryption-": ("false",),
-    "x-amz-server-side-encryption": ("aes256", "false"),
-    "x-amz-source-expected-bucket-owner": (),
-    "x-amz-storage-class": ("standard",),
-    "x-amz-website-redirect-location": (),
-    "x-amz-write-offset-bytes": (),
-}
+_SUBRESOURCES = {name for _, name in (*_ON_BUCKET, *_ON_OBJECT) if name}
+_UNSUPPORTED = ("default-storage-class", "metadataConfiguration", "metadataTable", "session")  # They are no listings.
+_OTHER_PARAMETERS = ("AWSAccessKeyId", "Signature", "Content-Length", "x-id", "versionId")
+_UNSIGNED_IN_V2 = {"encryption", "ownershipControls", "policyStatus", "publicAccessBlock"}
 _CONTROL_TAGS = re.compile("/v20180820/tags/arn:[^:]*:s3:::([^/]+)")
 _CODES = {400: "InvalidRequest", 403: "AccessDenied", 503: "ServiceUnavailable", 507: "InsufficientStorage"}
 # The web UI has the same origin. The sandbox gives an uploaded page an opaque origin and disables its scripts.
@@ -79,21 +82,24 @@ _BROWSER_GUARDS = {"Content-Security-Policy": "sandbox", "X-Content-Type-Options
 
 def serve(services: Services, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
     message = Message(services, environ)
+    common = {"x-amz-request-id": message.request_id} | _BROWSER_GUARDS
 
     def start(status: str, headers: list[tuple[str, str]]) -> Any:
-        return start_response(status, [*headers, ("x-amz-request-id", message.request_id), *_BROWSER_GUARDS.items()])
+        return start_response(status, [*headers, *common.items()])
 
     def render_error(error: ApiError) -> Response:
         code = error.kind if isinstance(error, AwsError) else _CODES.get(error.code, "InternalError")
         content = {"Code": code, "Message": printable(error.message), "RequestId": message.request_id}
-        return documents.document("Error", content, namespace="", status=error.code)
+        response = documents.document("Error", content, namespace="", status=error.code)
+        response.headers |= error.headers
+        return response
 
-    return message.respond(start, lambda: _handle(message), render_error)
+    return message.respond(start, lambda: _handle(message, common), render_error)
 
 
-def _handle(message: Message) -> Response:
+def _handle(message: Message, common: dict[str, str]) -> Response:
+    """Serve a request. The CORS headers are added to `common`, because an error response needs them too."""
     path, bucket = _decoded_path(message), message.environ["nova0.bucket"]
-    signature = _authenticate(message, bucket)
     headers = message.headers
     control = _CONTROL_TAGS.fullmatch(path) if "x-amz-account-id" in headers else None
     if control:
@@ -102,6 +108,11 @@ def _handle(message: Message) -> Response:
         key = path[1:]
     else:
         bucket, _, key = path[1:].partition("/")
+    found = message.services.store.read_short(lambda: BucketRow.one("name", bucket))
+    common |= cors.response_headers(message, found.settings.cors if found and not control else None)
+    if message.method == "OPTIONS":
+        return cors.preflight(message, common)
+    signature = _authenticate(message, message.environ["nova0.bucket"])
     call = Call(
         caller=message.caller,
         method=message.method,
@@ -109,12 +120,13 @@ def _handle(message: Message) -> Response:
         key=key,
         query=dict(message.query),
         headers=headers,
-        body=Body(message, signature),
+        body=Body(message.environ, headers, signature),
+        found=found,
     )
     _check_headers(call)
     if control:
         return buckets.control_tags(call, [value for name, value in message.query if name == "tagKeys"])
-    return _operation(call)(call)
+    return _operation(message, call)(call)
 
 
 def _decoded_path(message: Message) -> str:
@@ -128,7 +140,7 @@ def _decoded_path(message: Message) -> str:
 
 
 def _authenticate(message: Message, bucket_in_host: str) -> signing.Signature | None:
-    """Verify the signature, if any, and add the x-amz parameters of a presigned URL to the headers."""
+    """Verify the signature, if any, and add the headers that a presigned URL has as parameters."""
     headers, query, signature = message.headers, dict(message.query), None
     if signing.is_v4(message):
         payload = UNSIGNED if "X-Amz-Algorithm" in query else headers.get("x-amz-content-sha256")
@@ -141,49 +153,54 @@ def _authenticate(message: Message, bucket_in_host: str) -> signing.Signature | 
         for name in headers.keys() - {*signature.header_names, "x-amz-content-sha256"}:
             if name.startswith("x-amz-"):
                 raise AwsError("AccessDenied", f"The header {name} is not signed.", 403)
-    for name, value in query.items():
-        if re.fullmatch("x-amz-[a-z0-9_.-]+", name := name.lower()) and name not in _V4_PARAMETERS:
-            if not value.isprintable():
-                raise AwsError("InvalidArgument", f"{name} contains a control character.")
-            headers[name] = value.encode().decode("latin-1")
+    sent = dict(headers)
+    for name, value in request_headers.among(query).items():
+        is_deadline = name == "expires" and not signature
+        if name.startswith("x-amz-") or (name not in sent and message.method in ("PUT", "POST") and not is_deadline):
+            headers[name] = value
     if not signature and ("AWSAccessKeyId" in query or headers.get("authorization", "").startswith("AWS ")):
         signing.verify_s3_v2(message, bucket_in_host)
+        if "AWSAccessKeyId" in query and query.keys() & _UNSIGNED_IN_V2:
+            raise errors.denied("a presigned URL for this setting needs signature version 4")
+    _drop_empty_checksums(headers, sent)
     return signature
 
 
+def _drop_empty_checksums(headers: dict[str, str], sent: dict[str, str]) -> None:
+    """Ignore a checksum of no bytes in the URL. The JavaScript SDK adds one when it signs without knowing the body."""
+    for algorithm in checksums.ALGORITHMS:
+        name = f"x-amz-checksum-{algorithm.lower()}"
+        if name in headers and headers[name] == checksums.Checksum(algorithm).value():
+            del headers[name]
+            headers |= {name: sent[name]} if name in sent else {}
+
+
 def _check_headers(call: Call) -> None:
-    for name, value in call.headers.items():
-        allowed = next((values for prefix, values in _RESTRICTED_HEADERS.items() if name.startswith(prefix)), None)
-        if allowed is not None and value.lower() not in ("", *allowed):
-            raise documents.not_implemented(f"this value of the header {name}")
+    request_headers.check(call.headers)
     # The web UI's content security policy trusts scripts of its own origin, so no object may be loaded as one.
     if call.headers.get("sec-fetch-site") == "same-origin" and call.headers.get("sec-fetch-dest", "").endswith(
         ("script", "worker", "worklet")
     ):
-        raise access.denied()
-    if call.query.get("versionId", "null") != "null":
-        raise AwsError("InvalidArgument", "The version ID is invalid, because buckets have no versioning.")
-    if call.bucket and (expected := call.headers.get("x-amz-expected-bucket-owner")):
-        project_id = call.caller.store.read(lambda: access.find(call.bucket)).project_id
-        if expected not in (project_id, signers.account_id(project_id)):
-            raise access.denied()
+        raise errors.denied()
+    call.check_owner("x-amz-expected-bucket-owner", call.bucket)
 
 
-def _operation(call: Call) -> Callable[[Call], Response]:
-    name = next((one for one in call.query if one and one in _SUBRESOURCES), "")
+def _operation(message: Message, call: Call) -> Callable[[Call], Response]:
+    name, *others = sorted(call.query.keys() & _SUBRESOURCES) or [""]
+    if others:
+        raise AwsError("InvalidArgument", f"The parameters {name} and {others[0]} conflict.")
+    if call.version_id not in (None, "null") and (call.method, name) in (("PUT", ""), ("POST", "uploads")):
+        raise AwsError("InvalidArgument", "This operation does not accept a version ID.")
     if not name:  # An unknown subresource must not be mistaken for a plain write or delete.
-        for one in call.query.keys() - _AUTHENTICATION:
+        for one in call.query:
             is_known = call.method in ("GET", "HEAD") and (call.query[one] or not call.key or one.isdigit())
-            if not is_known and not one.lower().startswith("x-amz-"):
-                raise documents.not_implemented(f"the subresource {one}")
+            is_known = is_known or one in _OTHER_PARAMETERS or request_headers.is_header(one.lower())
+            if not is_known or one in _UNSUPPORTED:
+                raise errors.not_implemented(f"the subresource {one}")
     if not call.bucket and call.method == "GET":
         return buckets.list_all
-    if call.bucket and not call.key and name in _SETTINGS:
-        return lambda call: buckets.unsupported_setting(call, name)
     if call.bucket and (operation := (_ON_OBJECT if call.key else _ON_BUCKET).get((call.method, name))):
         return operation
-    if call.method == "OPTIONS":
-        raise AwsError("BadRequest", "nova0 does not support CORS.")
-    if call.method == "POST" and not name:
-        raise documents.not_implemented("uploads from HTML forms")
+    if call.bucket and call.method == "POST" and not (call.key or name):
+        return partial(forms.post, message)
     raise AwsError("MethodNotAllowed", "The method is not allowed for this resource.", 405)

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from email.utils import formatdate
-from typing import Any
 
 from nova0.controller.api.aws.message import Response
-from nova0.controller.api.aws.s3 import documents
-from nova0.controller.api.aws.s3.call import STORED_HEADERS, Call
+from nova0.controller.api.aws.s3 import documents, request_headers, views
+from nova0.controller.api.aws.s3.call import Call
 from nova0.controller.errors import AwsError
-from nova0.controller.s3 import access, files, objects
-from nova0.controller.s3.tables import Attributes, FileRow, ObjectRow
+from nova0.controller.s3 import files, objects
+from nova0.controller.s3.tables import FileRow, ObjectRow
+
+_NOT_MODIFIED = ("ETag", "Last-Modified", "Cache-Control", "Expires", "x-amz-version-id")
 
 
 class Download:
@@ -32,12 +33,12 @@ class Download:
 
 
 def get(call: Call) -> Response:
-    row, reader = objects.open_for_reading(call.caller, call.bucket, call.key)
+    row, reader = objects.open_for_reading(call.caller, call.bucket, call.key, call.version_id)
     with ExitStack() as stack:
         stack.callback(reader.close)
         headers = _headers(call, row)
         if not call.is_modified(row):
-            return Response(status=304, headers={name: headers[name] for name in ("ETag", "Last-Modified")})
+            return Response(status=304, headers={name: headers[name] for name in _NOT_MODIFIED if name in headers})
         checksum, span = row.checksum, _range(call, row, headers)
         if "partNumber" in call.query:
             span, checksum = _part(call, reader.files)
@@ -45,7 +46,7 @@ def get(call: Call) -> Response:
         elif span:
             checksum = ""
         if call.headers.get("x-amz-checksum-mode", "").upper() == "ENABLED":
-            headers |= checksum_headers(row.attributes, checksum)
+            headers |= views.checksum_headers(row.attributes, checksum)
         start, stop = span or (0, row.size)
         response = Response(headers=headers | {"Content-Length": str(stop - start)})
         if span and stop > start:
@@ -57,78 +58,53 @@ def get(call: Call) -> Response:
 
 
 def get_attributes(call: Call) -> Response:
-    row, reader = objects.open_for_reading(call.caller, call.bucket, call.key)
+    row, reader = objects.open_for_reading(call.caller, call.bucket, call.key, call.version_id)
     with closing(reader):
+        objects.get(call.caller, call.bucket, call.key, call.version_id, "GetObjectAttributes")
         after, limit = call.number("x-amz-part-number-marker", 0), min(call.number("x-amz-max-parts", 1000), 1000)
     rest = [one for one in reader.files if one.number > after]
     parts = {
         "PartsCount": len(reader.files),
-        **part_page(rest, after, limit),
+        **views.part_page(rest, after, limit),
         "Part": [
-            {"PartNumber": one.number, "Size": one.size} | checksum_elements(row.attributes, one.checksum, typed=False)
+            {"PartNumber": one.number, "Size": one.size}
+            | views.checksum_elements(row.attributes, one.checksum, typed=False)
             for one in rest[:limit]
         ],
     }
     known = {
         "ETag": row.etag,
-        "Checksum": checksum_elements(row.attributes, row.checksum) or None,
+        "Checksum": views.checksum_elements(row.attributes, row.checksum) or None,
         "ObjectParts": parts if "-" in row.etag else None,
-        "StorageClass": "STANDARD",
+        "StorageClass": row.attributes.storage_class,
         "ObjectSize": row.size,
     }
     wanted = {one.strip() for one in call.headers.get("x-amz-object-attributes", "").split(",")}
     response = documents.document(
         "GetObjectAttributesResponse", {name: known[name] for name in known if name in wanted}
     )
-    response.headers["Last-Modified"] = formatdate(row.modified_at, usegmt=True)
+    response.headers |= {"Last-Modified": formatdate(row.modified_at, usegmt=True)} | views.version_header(call, row)
     return response
-
-
-def part_page(rest: list[FileRow], after: int, limit: int) -> dict[str, Any]:
-    """Return the pagination elements for a list of parts. `rest` has all the parts after the marker."""
-    last = rest[:limit][-1].number if rest and limit else after
-    return {
-        "PartNumberMarker": after,
-        "NextPartNumberMarker": last,
-        "MaxParts": limit,
-        "IsTruncated": len(rest) > limit,
-    }
-
-
-def checksum_type(attributes: Attributes) -> str:
-    return "COMPOSITE" if attributes.composite else "FULL_OBJECT"
-
-
-def checksum_headers(attributes: Attributes, value: str) -> dict[str, str]:
-    if not (attributes.algorithm and value):
-        return {}
-    return {f"x-amz-checksum-{attributes.algorithm.lower()}": value, "x-amz-checksum-type": checksum_type(attributes)}
-
-
-def checksum_elements(attributes: Attributes, value: str, *, typed: bool = True) -> dict[str, str | None]:
-    if not attributes.algorithm:
-        return {}
-    return {f"Checksum{attributes.algorithm}": value, "ChecksumType": checksum_type(attributes) if typed else None}
-
-
-def encryption_header(attributes: Attributes) -> dict[str, str]:
-    return {"x-amz-server-side-encryption": "AES256"} if attributes.encrypted else {}
 
 
 def _headers(call: Call, row: ObjectRow) -> dict[str, str]:
     stored = {"content-type": "binary/octet-stream"} | row.attributes.headers
-    for name in STORED_HEADERS:
+    for name in request_headers.STORED:
         if (value := call.query.get(f"response-{name}")) is not None:
             if call.caller.identity is None:
                 raise AwsError("InvalidRequest", "An anonymous request cannot override response headers.")
             if not value.isprintable():
                 raise AwsError("InvalidArgument", f"response-{name} contains a control character.")
             stored[name] = value.encode().decode("latin-1")
-    headers = {name.title() if name in STORED_HEADERS else name: value for name, value in stored.items()}
+    headers = {name.title() if name in request_headers.STORED else name: value for name, value in stored.items()}
     headers |= {"ETag": f'"{row.etag}"', "Last-Modified": formatdate(row.modified_at, usegmt=True)}
-    if row.attributes.tags and access.is_allowed(call.caller, access.READ, call.caller.context.project_id):
-        headers["x-amz-tagging-count"] = str(len(row.attributes.tags))
-    return headers | encryption_header(row.attributes) | {"Accept-Ranges": "bytes"}
+    if row.attributes.tags:
+        with suppress(AwsError):
+            objects.get(call.caller, call.bucket, call.key, call.version_id, "GetObjectTagging")
+            headers["x-amz-tagging-count"] = str(len(row.attributes.tags))
+    if row.attributes.storage_class != "STANDARD":
+        headers["x-amz-storage-class"] = row.attributes.storage_class
+    return headers | views.write_headers(call, row) | views.version_header(call, row) | {"Accept-Ranges": "bytes"}
 
 
 def _range(call: Call, row: ObjectRow, headers: dict[str, str]) -> tuple[int, int] | None:

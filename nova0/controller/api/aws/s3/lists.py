@@ -7,11 +7,12 @@ from typing import Any
 from urllib.parse import quote
 
 from nova0.controller.api.aws.message import Response
-from nova0.controller.api.aws.s3 import documents
+from nova0.controller.api.aws.s3 import documents, views
 from nova0.controller.api.aws.s3.call import Call
 from nova0.controller.errors import AwsError
 from nova0.controller.formats.times import timestamp
-from nova0.controller.s3 import listing
+from nova0.controller.s3 import acls, listing
+from nova0.controller.s3.tables import ObjectRow
 
 
 def list_objects(call: Call) -> Response:
@@ -45,15 +46,22 @@ def _list_v2(call: Call) -> Response:
 
 
 def list_versions(call: Call) -> Response:
-    """List each object as its only version, whose ID is "null" as in any bucket without versioning."""
-    marker = call.query.get("key-marker", "")
-    page, content = _page(call, marker)
-    content |= {
+    marker, version_marker = call.query.get("key-marker", ""), call.query.get("version-id-marker", "")
+    if version_marker and not marker:
+        raise AwsError("InvalidArgument", "A version-id-marker needs a key-marker.")
+    page = listing.version_page(call.caller, call.bucket, _query(call, marker), version_marker)
+    content = _common(call, page) | {
         "KeyMarker": encoded(call, marker),
-        "VersionIdMarker": call.query.get("version-id-marker", ""),
+        "VersionIdMarker": version_marker,
         "NextKeyMarker": encoded(call, page.next_marker),
-        "NextVersionIdMarker": page.next_marker and "null",
-        "Version": [one | {"VersionId": "null", "IsLatest": True} for one in _entries(call, page, with_owner=True)],
+        "NextVersionIdMarker": page.next_version,
+        documents.INLINE: [
+            {
+                "DeleteMarker" if row.is_marker else "Version": _entry(call, page, row, with_owner=True)
+                | {"VersionId": row.version_id, "IsLatest": row.is_latest}
+            }
+            for row in page.objects
+        ],
     }
     return documents.document("ListVersionsResult", content)
 
@@ -64,31 +72,38 @@ def encoded(call: Call, text: str | None) -> str | None:
 
 
 def _page(call: Call, after: str) -> tuple[listing.Page, dict[str, Any]]:
-    prefix, delimiter = call.query.get("prefix", ""), call.query.get("delimiter", "")
-    limit = call.number("max-keys", listing.MAX_KEYS)
+    page = listing.page(call.caller, call.bucket, _query(call, after))
+    return page, _common(call, page)
+
+
+def _query(call: Call, after: str) -> listing.Query:
     if call.query.get("encoding-type", "url") != "url":
         raise AwsError("InvalidArgument", "The only encoding type is url.")
-    page = listing.page(call.caller, call.bucket, prefix=prefix, delimiter=delimiter, after=after, limit=limit)
-    return page, {
+    limit = call.number("max-keys", listing.MAX_KEYS) if "max-keys" in call.query else None
+    return listing.Query(call.query.get("prefix"), call.query.get("delimiter"), after, limit)
+
+
+def _common(call: Call, page: listing.Page) -> dict[str, Any]:
+    return {
         "Name": call.bucket,
-        "Prefix": encoded(call, prefix),
-        "Delimiter": encoded(call, delimiter) or None,
+        "Prefix": encoded(call, call.query.get("prefix", "")),
+        "Delimiter": encoded(call, call.query.get("delimiter")) or None,
         "EncodingType": call.query.get("encoding-type"),
-        "MaxKeys": limit,
+        "MaxKeys": call.number("max-keys", listing.MAX_KEYS),
         "IsTruncated": page.next_marker is not None,
         "CommonPrefixes": [{"Prefix": encoded(call, one)} for one in page.prefixes],
     }
 
 
 def _entries(call: Call, page: listing.Page, *, with_owner: bool) -> list[dict[str, Any]]:
-    return [
-        {
-            "Key": encoded(call, row.key),
-            "LastModified": timestamp(row.modified_at),
-            "ETag": f'"{row.etag}"',
-            "Size": row.size,
-            "StorageClass": "STANDARD",
-            "Owner": documents.owner(page.bucket.project_id) if with_owner else None,
-        }
-        for row in page.objects
-    ]
+    return [_entry(call, page, row, with_owner=with_owner) for row in page.objects]
+
+
+def _entry(call: Call, page: listing.Page, row: ObjectRow, *, with_owner: bool) -> dict[str, Any]:
+    attributes = row.attributes
+    return {
+        "Key": encoded(call, row.key),
+        "LastModified": timestamp(row.modified_at),
+        **({"ETag": f'"{row.etag}"', "Size": row.size, **views.storage_elements(attributes)} if row.etag else {}),
+        "Owner": documents.owner(acls.owner(page.bucket, attributes)) if with_owner else None,
+    }

@@ -3,33 +3,34 @@
 from __future__ import annotations
 
 import re
-from urllib.parse import quote
+from typing import Any
 
 from msgspec import structs
 
 from nova0.controller.api.aws.message import Response
-from nova0.controller.api.aws.s3 import documents, downloads
-from nova0.controller.api.aws.s3.call import Call
+from nova0.controller.api.aws.s3 import documents, views
+from nova0.controller.api.aws.s3.call import COPY_SOURCE, Call
 from nova0.controller.api.aws.s3.lists import encoded
-from nova0.controller.api.aws.s3.objects import COPY_SOURCE, copy_source
+from nova0.controller.api.aws.s3.objects import copy_source
 from nova0.controller.errors import AwsError
 from nova0.controller.formats.times import timestamp
 from nova0.controller.numbers import whole
-from nova0.controller.s3 import access, files, listing, uploads
+from nova0.controller.s3 import acls, checksums, errors, files, listing, uploads
+from nova0.controller.s3.tables import BucketRow, UploadRow
 
 
 def create(call: Call) -> Response:
     attributes = call.attributes()
-    allowed = {"CRC64NVME": ["FULL_OBJECT"], "SHA1": ["COMPOSITE"], "SHA256": ["COMPOSITE"]}.get(
+    allowed = {"CRC64NVME": ["FULL_OBJECT"], **{name: ["COMPOSITE"] for name in checksums.HASHES}}.get(
         attributes.algorithm, ["COMPOSITE", "FULL_OBJECT"]
     )
     if (kind := call.headers.get("x-amz-checksum-type", allowed[0])) not in allowed:
         raise AwsError("InvalidRequest", f"The checksum type must be {' or '.join(allowed)} for this algorithm.")
     attributes = structs.replace(attributes, composite=bool(attributes.algorithm) and kind == "COMPOSITE")
-    upload = uploads.create(call.caller, call.bucket, call.key, attributes)
+    upload = uploads.create(call.caller, call.bucket, call.key, attributes, call.condition_keys())
     content = {"Bucket": call.bucket, "Key": call.key, "UploadId": upload.id}
     response = documents.document("InitiateMultipartUploadResult", content)
-    response.headers |= downloads.encryption_header(attributes)
+    response.headers |= views.encryption_header(upload.attributes) | views.abort_headers(call, upload)
     if attributes.algorithm:
         response.headers |= {"x-amz-checksum-algorithm": attributes.algorithm, "x-amz-checksum-type": kind}
     return response
@@ -37,20 +38,23 @@ def create(call: Call) -> Response:
 
 def put_part(call: Call) -> Response:
     target, number = _target(call), call.number("partNumber", 0)
-    attributes = uploads.get(call.caller, target, access.WRITE).attributes
+    target = target._replace(copy_source=call.condition_keys().get(f"s3:{COPY_SOURCE}", ""))
+    attributes = uploads.get(call.caller, target).attributes
     if COPY_SOURCE not in call.headers:
         algorithm = call.body.algorithm or attributes.algorithm
         file = uploads.put_part(call.caller, target, number, call.body.content(), algorithm)
         checksum = {f"x-amz-checksum-{algorithm.lower()}": file.checksum} if algorithm else {}
-        return Response(headers={"ETag": f'"{file.etag}"'} | checksum | downloads.encryption_header(attributes))
+        return Response(headers={"ETag": f'"{file.etag}"'} | checksum | views.encryption_header(attributes))
     with copy_source(call) as (source, reader):
         start, stop = _copied_range(call, source.size)
         content = files.Content(pieces=reader.read(start, stop), length=stop - start)
         file = uploads.put_part(call.caller, target, number, content, attributes.algorithm)
-    sums = downloads.checksum_elements(attributes, file.checksum, typed=False)
-    return documents.document(
+    sums = views.checksum_elements(attributes, file.checksum, typed=False)
+    response = documents.document(
         "CopyPartResult", {"ETag": f'"{file.etag}"', "LastModified": timestamp(file.created_at), **sums}
     )
+    response.headers |= views.encryption_header(attributes) | views.source_header(source)
+    return response
 
 
 def complete(call: Call) -> Response:
@@ -64,17 +68,19 @@ def complete(call: Call) -> Response:
         for one in tree.findall("Part")
     ]
     if not listed:
-        raise documents.malformed("it must list at least one part")
-    row = uploads.complete(call.caller, _target(call), listed, call.check_write, call.body.checksum)
+        raise errors.malformed("it must list at least one part")
+    size = call.headers.get("x-amz-mp-object-size", "")
+    expected = uploads.Expected(call.body.checksum, call.headers.get("x-amz-checksum-type", ""), size)
+    row = uploads.complete(call.caller, _target(call), listed, call.check_write, expected)
     content = {
-        "Location": call.caller.services.url(f"/{call.bucket}/{quote(call.key)}"),
+        "Location": views.location(call),
         "Bucket": call.bucket,
         "Key": call.key,
         "ETag": f'"{row.etag}"',
-        **downloads.checksum_elements(row.attributes, row.checksum),
+        **views.checksum_elements(row.attributes, row.checksum),
     }
     response = documents.document("CompleteMultipartUploadResult", content)
-    response.headers |= downloads.encryption_header(row.attributes)
+    response.headers |= views.write_headers(call, row)
     return response
 
 
@@ -91,23 +97,24 @@ def list_parts(call: Call) -> Response:
         "Bucket": call.bucket,
         "Key": call.key,
         "UploadId": upload.id,
-        "StorageClass": "STANDARD",
-        "ChecksumAlgorithm": upload.attributes.algorithm or None,
-        **downloads.part_page(rest, after, limit),
+        **_describe(call.owner, upload),
+        **views.part_page(rest, after, limit),
         "Part": [
             {"PartNumber": one.number, "LastModified": timestamp(one.created_at), "ETag": f'"{one.etag}"'}
-            | {"Size": one.size, **downloads.checksum_elements(upload.attributes, one.checksum, typed=False)}
+            | {"Size": one.size, **views.checksum_elements(upload.attributes, one.checksum, typed=False)}
             for one in rest[:limit]
         ],
     }
-    return documents.document("ListPartsResult", content)
+    response = documents.document("ListPartsResult", content)
+    response.headers |= views.abort_headers(call, upload)
+    return response
 
 
 def list_uploads(call: Call) -> Response:
     bucket, rows = uploads.unfinished(call.caller, call.bucket)
     prefix, delimiter = call.query.get("prefix", ""), call.query.get("delimiter", "")
     marker = call.query.get("key-marker", ""), call.query.get("upload-id-marker", "")
-    limit, owner = min(call.number("max-uploads", 1000), 1000), documents.owner(bucket.project_id)
+    limit = min(call.number("max-uploads", 1000), 1000)
     entries = {}  # The key is the position in the list. A common prefix has no upload ID.
     for row in (one for one in rows if one.key.startswith(prefix)):
         group = listing.common_prefix(row.key, prefix, delimiter)
@@ -128,12 +135,17 @@ def list_uploads(call: Call) -> Response:
         "CommonPrefixes": [{"Prefix": encoded(call, key)} for key, id in shown if not id],
         "Upload": [
             {"Key": encoded(call, key), "UploadId": id, "Initiated": timestamp(entries[key, id].created_at)}
-            | {"Owner": owner, "Initiator": owner, "StorageClass": "STANDARD"}
+            | _describe(bucket, entries[key, id])
             for key, id in shown
             if id
         ],
     }
     return documents.document("ListMultipartUploadsResult", content)
+
+
+def _describe(bucket: BucketRow, upload: UploadRow) -> dict[str, Any]:
+    owner = documents.owner(acls.owner(bucket, upload.attributes))
+    return {"Owner": owner, "Initiator": owner, **views.storage_elements(upload.attributes)}
 
 
 def _target(call: Call) -> uploads.Target:

@@ -1,0 +1,11 @@
+ALTER TABLE "s3_bucket" ADD COLUMN "settings" TEXT NOT NULL DEFAULT '{}';
+UPDATE "s3_bucket" SET "settings" = '{"acl":"public-read"}' WHERE "public";
+ALTER TABLE "s3_bucket" DROP COLUMN "public";
+UPDATE "s3_upload" SET "attributes" = replace("attributes", '"public":true', '"acl":"public-read"');
+CREATE TABLE "s3_object_before" AS SELECT * FROM "s3_object";
+DROP TABLE "s3_object";
+CREATE TABLE "s3_object" ("bucket" VARCHAR(255) NOT NULL, "key" TEXT NOT NULL, "version_id" VARCHAR(255) NOT NULL, "ordinal" INTEGER NOT NULL, "is_current" BOOLEAN NOT NULL, "noncurrent_at" REAL, "data_id" VARCHAR(255) NOT NULL, "size" INTEGER NOT NULL, "etag" VARCHAR(255) NOT NULL, "checksum" VARCHAR(255) NOT NULL, "attributes" TEXT NOT NULL, "modified_at" REAL NOT NULL, PRIMARY KEY ("bucket", "key", "ordinal"));
+INSERT INTO "s3_object" SELECT "bucket", "key", 'null', 0, TRUE, NULL, "data_id", "size", "etag", "checksum", replace("attributes", '"public":true', '"acl":"public-read"'), "modified_at" FROM "s3_object_before";
+DROP TABLE "s3_object_before";
+CREATE UNIQUE INDEX "s3_object_version_id_bucket_key" ON "s3_object" ("version_id", "bucket", "key");
+CREATE INDEX "s3_object_is_current_bucket_key" ON "s3_object" ("is_current", "bucket", "key");
