@@ -23,11 +23,14 @@ from botocore.credentials import Credentials
 
 from nova0.controller.api.aws import shapes, signing
 from nova0.controller.api.aws.message import Message, decode_form
-from nova0.controller.api.aws.s3 import body, dispatch, documents
+from nova0.controller.api.aws.s3 import body, dispatch, documents, form_data, settings
 from nova0.controller.api.http import bodies, http_head
 from nova0.controller.ec2 import execution
 from nova0.controller.errors import AwsError
 from nova0.controller.identity import signatures, signers
+from nova0.controller.s3 import configuration
+from nova0.controller.s3.settings import Settings
+from nova0.controller.s3.tables import BucketRow
 
 REPEAT = b"\xfe"  # UTF-8 never contains this byte.
 _REPEATED = re.compile(rb"\xfe(.)([^\xfe]*)\xfe", re.DOTALL)
@@ -71,9 +74,15 @@ class S3Xml:
     """The XML body of an S3 request gets MalformedXML, or the tree that ElementTree reads from it."""
 
     ROOTS = ("Delete", "Tagging", "AccessControlPolicy", "CompleteMultipartUpload")
+    ROOTS += tuple(one.root for one in settings.STORED.values())
+    BUCKET = BucketRow(project_id="project", settings=Settings(acl="public-read"))
 
     def seeds(self):
-        yield documents.acl("project", public=True).body
+        yield documents.acl(self.BUCKET).body
+        rule = {"Status": "Enabled", "Filter": {"And": {"Prefix": "a", "ObjectSizeLessThan": 5}}}
+        rule |= {"Expiration": {"Date": "2030-01-01T00:00:00Z"}, "NoncurrentVersionExpiration": {"NoncurrentDays": 1}}
+        yield documents.document("LifecycleConfiguration", {"Rule": rule}).body
+        yield documents.document("CORSConfiguration", {"CORSRule": {"AllowedMethod": "GET", "AllowedOrigin": "*"}}).body
         yield documents.document("Tagging", {"TagSet": documents.tag_set({"a": "é&", "b": ""})}).body
         yield documents.document("CompleteMultipartUpload", {"Part": [{"PartNumber": 1, "ETag": '"e"'}] * 2}).body
         yield b"<Delete><!-- c --><?p i?><Object><Key><![CDATA[<]]>&#65;</Key></Object></Delete>"
@@ -88,15 +97,36 @@ class S3Xml:
         except AwsError as error:
             assert error.kind == "MalformedXML"
             return
-        for read in (documents.read_tags, lambda tree: documents.is_public_acl(tree, "project")):
+        for read in (documents.read_tags, lambda tree: documents.canned_acl(tree, self.BUCKET, None)):
             with suppress(AwsError):
                 read(tree)
+        for kind in (one for one in settings.STORED.values() if one.root == tree.tag):
+            with suppress(AwsError):
+                configuration.check(self.BUCKET, Settings(**{kind.field: documents.convert(tree, kind.shape)}))
         if len(data) < 4096:
             with suppress(ElementTree.ParseError):  # It also refuses prefixes that were not declared.
                 expected = ElementTree.fromstring(data.decode("utf-8-sig"))
                 assert [(one.tag, one.text) for one in tree.iter()] == [
                     (one.tag.rpartition("}")[2], one.text) for one in expected.iter()
                 ]
+
+
+class S3Form:
+    """A form is refused or has the same fields and file, however its body is split into pieces."""
+
+    def seeds(self):
+        part = b'--b\r\nContent-Disposition: form-data; name="%b"; filename="a"\r\n\r\n%b\r\n'
+        yield part % (b"key", b"k") + part % (b"file", b"\r\n--c\r\n-") + part % (b"submit", b"") + b"--b--\r\n"
+
+    def run(self, data):
+        def read(size):
+            pieces = (data[start : start + size] for start in range(0, len(data), size))
+            with suppress(AwsError):
+                form = form_data.Form("multipart/form-data; boundary=b", pieces)
+                return form.fields, form.filename, b"".join(form.file())
+
+        data = expanded(data, 2 * form_data.MAX_FIELD_BYTES)
+        assert read(3) == read(1 << 20)
 
 
 class AwsChunked:
@@ -132,7 +162,7 @@ class AwsChunked:
         headers = {"x-amz-content-sha256": self.HASHES[mode], "x-amz-decoded-content-length": str(length)}
         environ = {"wsgi.input": io.BytesIO(framed), "CONTENT_LENGTH": str(len(framed))}
         try:
-            content = b"".join(body.Body(message_of(list(headers.items()), **environ), self.FIRST).content().pieces)
+            content = b"".join(body.Body(environ, headers, self.FIRST).content().pieces)
         except AwsError:
             return None
         assert len(content) == length
@@ -218,4 +248,10 @@ class Ec2Query:
                 assert len(arguments["query"].page("Items", self.ITEMS, "name size")["Items"]) <= len(self.ITEMS)
 
 
-TARGETS = {"s3-xml": S3Xml, "aws-chunked": AwsChunked, "signatures": Signatures, "ec2-query": Ec2Query}
+TARGETS = {
+    "s3-xml": S3Xml,
+    "s3-form": S3Form,
+    "aws-chunked": AwsChunked,
+    "signatures": Signatures,
+    "ec2-query": Ec2Query,
+}

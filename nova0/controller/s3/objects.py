@@ -110,6 +110,8 @@ def admit(caller: Caller, bucket: BucketRow, key: str, attributes: Attributes, k
     buckets.check_tags(attributes.tags, MAX_TAGS)
     keys = {**keys, **tag_keys(attributes.tags)}
     access.check(caller, "PutObject", bucket, key, keys=keys)
+    if (method := keys.get("s3:x-amz-server-side-encryption", "AES256")) not in ("AES256", "aes256"):
+        raise errors.not_implemented(f"x-amz-server-side-encryption: {method}")
     is_implied, is_insider = access.acl_allows(caller, "PutObject", bucket), caller.context.can_see(bucket.project_id)
     if attributes.tags:
         access.check(caller, "PutObjectTagging", bucket, key, keys=keys, is_implied=is_implied)

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from msgspec import structs
 
 from nova0.controller.db.transfer.comparison import Comparison
-from nova0.controller.s3 import acls
+from nova0.controller.s3 import access, acls
 from nova0.controller.s3.settings import ENFORCED, Cors, Lifecycle, PublicAccessBlock, Settings
 from nova0.controller.s3.tables import BucketRow, ObjectRow, UploadRow
 
@@ -20,7 +20,7 @@ def carry_over(comparison: Comparison) -> Iterator[str]:
     """Keep a bucket or a key public only if it is still public. Deleting it has also ended its publication."""
     for old, new in comparison.pairs(BucketRow, "name", "project_id"):
         before = old.settings
-        after = _restricted(before, new.settings) if new else structs.replace(before, acl=acls.PRIVATE, policy=None)
+        after = _restricted(before, new.settings) if new else _unshared(old)
         if after != before:
             BucketRow.change({"name": old.name}, settings=after)
         if after.acl != before.acl:
@@ -50,6 +50,13 @@ def _narrowed(acl: str, later: list[str]) -> str:
         return acl
     kept = [grant for grant in acls.CANNED[acl] if later and all(grant in acls.CANNED[one] for one in later)]
     return next(name for name, grants in acls.CANNED.items() if grants == kept)
+
+
+def _unshared(bucket: BucketRow) -> Settings:
+    """Return the settings of a deleted bucket. It keeps its policy only if that grants nothing."""
+    policy, settings = access.policy_of(bucket), bucket.settings
+    grants = policy and any(one.allows for one in policy.statements)
+    return structs.replace(settings, acl=acls.PRIVATE, policy=None if grants else settings.policy)
 
 
 def _restricted(old: Settings, new: Settings) -> Settings:

@@ -25,6 +25,7 @@ class Attributes(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     encrypted: bool = False
     algorithm: str = ""  # The additional checksum, such as CRC32.
     composite: bool = False  # Whether that checksum is computed over the checksums of the parts.
+    initiator: str = ""  # This project began the multipart upload, so it may list the parts and abort it.
     condition_keys: dict[str, str] = {}  # Policies judge each step of a multipart upload by the keys of the first.
 
     @property

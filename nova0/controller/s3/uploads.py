@@ -53,7 +53,7 @@ class Expected(NamedTuple):
 
 @transactional
 def create(caller: Caller, bucket: str, key: str, attributes: Attributes, keys: dict[str, str]) -> UploadRow:
-    attributes = structs.replace(attributes, condition_keys=keys)
+    attributes = structs.replace(attributes, initiator=caller.context.project_id or "", condition_keys=keys)
     attributes = objects.admit(caller, access.find(bucket), key, attributes, keys)
     if UploadRow.select().where(UploadRow.bucket == bucket).count() >= MAX_PER_BUCKET:
         message = f"A bucket can have {MAX_PER_BUCKET} unfinished multipart uploads. Complete or abort some."
@@ -144,8 +144,14 @@ def abort(caller: Caller, target: Target) -> None:
 
 def _find(caller: Caller, target: Target, action: str) -> tuple[BucketRow, UploadRow]:
     owner, upload = access.find(target.bucket), UploadRow.one("id", target.upload_id)
-    keys = _keys_of(upload.attributes) if upload and action == "PutObject" else {}
-    access.check(caller, action, owner, target.key, keys={**keys, "s3:x-amz-copy-source": target.copy_source or ()})
+    attributes = upload.attributes if upload else Attributes()
+    if action == "PutObject":
+        keys = {**_keys_of(attributes), "s3:x-amz-copy-source": target.copy_source or ()}
+        access.check(caller, action, owner, target.key, keys=keys)
+    else:
+        access.check(
+            caller, action, owner, target.key, is_implied=access.has_role(caller, action, attributes.initiator)
+        )
     if upload is None or (upload.bucket, upload.key) != (target.bucket, target.key):
         raise AwsError("NoSuchUpload", "The multipart upload does not exist. It may be completed or aborted.", 404)
     return owner, upload

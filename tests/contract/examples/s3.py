@@ -4,6 +4,12 @@ from tests.contract.example import Rest, unique
 class Buckets(Rest):
     def create(self, tenant, prepared):
         tenant.aws.s3.create_bucket(Bucket=(name := prepared["name"]))
+        tenant.aws.s3.put_object(Bucket=name, Key="deleted", Body=name * 2)
+        tenant.aws.s3.put_bucket_versioning(Bucket=name, VersioningConfiguration={"Status": "Enabled"})
+        tenant.aws.s3.put_object(Bucket=name, Key="deleted", Body=name * 3)
+        tenant.aws.s3.delete_object(Bucket=name, Key="deleted")
+        # While versioning is suspended, `update` destroys data, as it does in a bucket without versioning.
+        tenant.aws.s3.put_bucket_versioning(Bucket=name, VersioningConfiguration={"Status": "Suspended"})
         tenant.aws.s3.put_object(Bucket=name, Key="secret", Body=name * 200, ServerSideEncryption="AES256")
         tenant.aws.s3.put_object(Bucket=name, Key="public", Body=name, ACL="public-read")
         return name
@@ -12,8 +18,10 @@ class Buckets(Rest):
         return f"/{id}/public"
 
     def read(self, tenant, id):
-        keys = [one["Key"] for one in tenant.aws.s3.list_objects_v2(Bucket=id).get("Contents", [])]
-        return {key: tenant.aws.s3.get_object(Bucket=id, Key=key)["Body"].read() for key in keys}
+        s3 = tenant.aws.s3
+        wanted = [{"Key": one["Key"]} for one in s3.list_objects_v2(Bucket=id).get("Contents", [])]
+        wanted += self._versions(tenant, id, "Versions")
+        return {" ".join(one.values()): s3.get_object(Bucket=id, **one)["Body"].read() for one in wanted}
 
     def list(self, tenant):
         return {one["Name"] for one in tenant.aws.s3.list_buckets()["Buckets"]}
@@ -22,9 +30,13 @@ class Buckets(Rest):
         tenant.aws.s3.put_object(Bucket=id, Key="secret", Body=unique())
 
     def delete(self, tenant, id):
-        for key in ("secret", "public"):
-            tenant.aws.s3.delete_object(Bucket=id, Key=key)
+        for one in self._versions(tenant, id, "Versions", "DeleteMarkers"):
+            tenant.aws.s3.delete_object(Bucket=id, **one)
         tenant.aws.s3.delete_bucket(Bucket=id)
+
+    def _versions(self, tenant, id, *kinds):
+        page = tenant.aws.s3.list_object_versions(Bucket=id)
+        return [{"Key": one["Key"], "VersionId": one["VersionId"]} for kind in kinds for one in page.get(kind, [])]
 
 
 EXAMPLES = {"buckets": Buckets("", "")}

@@ -71,8 +71,14 @@ _ON_OBJECT: Operations = {
     ("DELETE", "uploadId"): multipart.abort,
 }
 _SUBRESOURCES = {name for _, name in (*_ON_BUCKET, *_ON_OBJECT) if name}
-_UNSUPPORTED = ("default-storage-class", "metadataConfiguration", "metadataTable", "session")  # They are no listings.
+_UNSUPPORTED = (
+    "default-storage-class",
+    "metadataConfiguration",
+    "metadataTable",
+    "session",
+)  # These must not list objects.
 _OTHER_PARAMETERS = ("AWSAccessKeyId", "Signature", "Content-Length", "x-id", "versionId")
+_CHECKSUM = "x-amz-checksum-"
 _UNSIGNED_IN_V2 = {"encryption", "ownershipControls", "policyStatus", "publicAccessBlock"}
 _CONTROL_TAGS = re.compile("/v20180820/tags/arn:[^:]*:s3:::([^/]+)")
 _CODES = {400: "InvalidRequest", 403: "AccessDenied", 503: "ServiceUnavailable", 507: "InsufficientStorage"}
@@ -142,6 +148,8 @@ def _decoded_path(message: Message) -> str:
 def _authenticate(message: Message, bucket_in_host: str) -> signing.Signature | None:
     """Verify the signature, if any, and add the headers that a presigned URL has as parameters."""
     headers, query, signature = message.headers, dict(message.query), None
+    sent, in_url = set(headers), _headers_in_url(message)
+    headers |= in_url  # The signature can name them as headers.
     if signing.is_v4(message):
         payload = UNSIGNED if "X-Amz-Algorithm" in query else headers.get("x-amz-content-sha256")
         if payload is None:
@@ -150,29 +158,31 @@ def _authenticate(message: Message, bucket_in_host: str) -> signing.Signature | 
         if signature.scope.split("/")[2] != "s3":
             raise signing.mismatch()
         # Otherwise, the holder of a presigned PUT could add x-amz-copy-source and copy any object of the signer.
-        for name in headers.keys() - {*signature.header_names, "x-amz-content-sha256"}:
+        for name in sent - {*signature.header_names, "x-amz-content-sha256"}:
             if name.startswith("x-amz-"):
                 raise AwsError("AccessDenied", f"The header {name} is not signed.", 403)
-    sent = dict(headers)
-    for name, value in request_headers.among(query).items():
-        is_deadline = name == "expires" and not signature
-        if name.startswith("x-amz-") or (name not in sent and message.method in ("PUT", "POST") and not is_deadline):
-            headers[name] = value
     if not signature and ("AWSAccessKeyId" in query or headers.get("authorization", "").startswith("AWS ")):
         signing.verify_s3_v2(message, bucket_in_host)
         if "AWSAccessKeyId" in query and query.keys() & _UNSIGNED_IN_V2:
             raise errors.denied("a presigned URL for this setting needs signature version 4")
-    _drop_empty_checksums(headers, sent)
+    for name, value in in_url.items():
+        # The JavaScript SDK adds the checksum of no bytes when it signs a URL without knowing the body.
+        algorithm = name.removeprefix(_CHECKSUM).upper()
+        if algorithm in checksums.ALGORITHMS and value == checksums.Checksum(algorithm).value():
+            del headers[name]
     return signature
 
 
-def _drop_empty_checksums(headers: dict[str, str], sent: dict[str, str]) -> None:
-    """Ignore a checksum of no bytes in the URL. The JavaScript SDK adds one when it signs without knowing the body."""
-    for algorithm in checksums.ALGORITHMS:
-        name = f"x-amz-checksum-{algorithm.lower()}"
-        if name in headers and headers[name] == checksums.Checksum(algorithm).value():
-            del headers[name]
-            headers |= {name: sent[name]} if name in sent else {}
+def _headers_in_url(message: Message) -> dict[str, str]:
+    """Return the headers among the parameters. A content type or a checksum that was really sent has priority."""
+    found, query = {}, dict(message.query)
+    if "AWSAccessKeyId" in query:
+        query.pop("Expires", None)  # It belongs to the signature.
+    for name, value in request_headers.among(query).items():
+        is_sent = name in message.headers and name.startswith(("content-type", _CHECKSUM))
+        if not is_sent and (name.startswith("x-amz-") or message.method in ("PUT", "POST", "DELETE")):
+            found[name] = value
+    return found
 
 
 def _check_headers(call: Call) -> None:

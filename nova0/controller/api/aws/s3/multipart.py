@@ -145,7 +145,8 @@ def list_uploads(call: Call) -> Response:
 
 def _describe(bucket: BucketRow, upload: UploadRow) -> dict[str, Any]:
     owner = documents.owner(acls.owner(bucket, upload.attributes))
-    return {"Owner": owner, "Initiator": owner, **views.storage_elements(upload.attributes)}
+    initiator = documents.owner(upload.attributes.initiator or bucket.project_id)
+    return {"Owner": owner, "Initiator": initiator, **views.storage_elements(upload.attributes)}
 
 
 def _target(call: Call) -> uploads.Target:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from email.utils import formatdate
 from functools import partial
 from typing import Any
 
@@ -18,6 +19,12 @@ from nova0.controller.s3 import access, errors, files, objects
 from nova0.controller.s3.tables import ObjectRow
 
 MAX_DELETED_KEYS = 1000
+# Each condition of a deletion is an element in DeleteObjects, and a header in DeleteObject.
+_CONDITIONS = {
+    "ETag": "if-match",
+    "Size": "x-amz-if-match-size",
+    "LastModifiedTime": "x-amz-if-match-last-modified-time",
+}
 
 
 def put(call: Call) -> Response:
@@ -78,7 +85,11 @@ def _replaces(call: Call, header: str) -> bool:
 
 
 def delete(call: Call) -> Response:
-    marker = objects.delete(call.caller, call.bucket, objects.Deletion(call.key, call.version_id, call.check_write))
+    def check(row: ObjectRow | None) -> None:
+        call.check_write(row)
+        _check_conditions({name: call.headers[one] for name, one in _CONDITIONS.items() if one in call.headers}, row)
+
+    marker = objects.delete(call.caller, call.bucket, objects.Deletion(call.key, call.version_id, check))
     if marker:
         return Response(status=204, headers={"x-amz-delete-marker": "true", "x-amz-version-id": marker.version_id})
     return Response(status=204, headers={"x-amz-version-id": call.version_id} if call.version_id else {})
@@ -90,11 +101,10 @@ def delete_many(call: Call) -> Response:
     listed = [{child.tag: child.text or "" for child in one} for one in tree.findall("Object")]
     if not 0 < len(listed) <= MAX_DELETED_KEYS or not all(one.get("Key") for one in listed):
         raise errors.malformed(f"it must list 1 to {MAX_DELETED_KEYS} keys")
-    for name in {name for one in listed for name in one} - {"Key", "VersionId", "ETag"}:
+    for name in {name for one in listed for name in one} - {"Key", "VersionId", *_CONDITIONS}:
         raise errors.not_implemented(f"the condition {name} in DeleteObjects")
     deletions = [
-        objects.Deletion(one["Key"], one.get("VersionId") or None, partial(_check_etag, one.get("ETag")))
-        for one in listed
+        objects.Deletion(one["Key"], one.get("VersionId") or None, partial(_check_conditions, one)) for one in listed
     ]
     content: dict[str, list[dict[str, Any]]] = {"Deleted": [], "Error": []}
     for deletion, result in zip(deletions, objects.delete_many(call.caller, call.bucket, deletions), strict=True):
@@ -107,8 +117,12 @@ def delete_many(call: Call) -> Response:
     return documents.document("DeleteResult", content | ({"Deleted": []} if tree.findtext("Quiet") == "true" else {}))
 
 
-def _check_etag(wanted: str | None, row: ObjectRow | None) -> None:
-    if row and wanted is not None and not has_etag(row, wanted):
+def _check_conditions(wanted: dict[str, str], row: ObjectRow | None) -> None:
+    if row is None:
+        return
+    actual = {"Size": str(row.size), "LastModifiedTime": formatdate(row.modified_at, usegmt=True)}
+    differs = any(wanted.get(name, value) != value for name, value in actual.items())
+    if differs or ("ETag" in wanted and not has_etag(row, wanted["ETag"])):
         raise precondition_failed()
 
 
