@@ -201,7 +201,7 @@ class Signatures:
             return False
         path, accepted = unquote_to_bytes(head.path.encode("latin-1")).decode("latin-1"), []
         message = message_of(head.fields, REQUEST_METHOD=head.method, PATH_INFO=path, QUERY_STRING=head.query)
-        message.authenticated = accepted.append
+        message.authenticated = lambda identity, session: accepted.append(identity)
         with (
             mock.patch.object(signers, "find", lambda _, access: self.SIGNER if access == "access" else None),
             mock.patch.object(signatures, "FRESH_S", 10**9),  # A saved input must work the same on a later day.

@@ -12,7 +12,7 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.backends import factory
 from nova0.controller.db.migrations import runner
 from nova0.controller.db.operation_tables import FactRow
-from nova0.controller.s3 import buckets, configuration, expiration, files, listing, objects, uploads, versions
+from nova0.controller.s3 import access, buckets, configuration, expiration, files, listing, objects, uploads, versions
 from nova0.controller.s3.settings import Lifecycle, Settings, Versioning
 from nova0.controller.s3.tables import Attributes, BucketRow, ObjectRow, UploadRow
 from nova0.controller.upkeep import Upkeep
@@ -128,6 +128,16 @@ def test_pages_of_versions_cross_batches_and_common_prefixes_while_the_clock_sta
             rows, prefixes = rows + [(row.key, row.size) for row in page.objects], prefixes + page.prefixes
             marker, version = page.next_marker, page.next_version
         assert (rows, prefixes) == ([(key, size) for key in "ac" for size in reversed(range(60))], ["b/"])
+
+
+def test_many_deletions_are_spread_over_transactions(bucket, monkeypatch):
+    bucket.keep_versions()
+    monkeypatch.setattr(access, "TIME_SLICE_S", 0)
+    counts = []
+    monkeypatch.setattr(files, "remove", lambda *_: counts.append(len(bucket.rows())))
+    markers = objects.delete_many(bucket.caller, "bucket", [objects.Deletion(key) for key in "cab"])
+    buckets.empty(bucket.caller, "bucket")
+    assert ([one.key for one in markers], counts) == (list("cab"), [1, 2, 3, 2, 1, 0])
 
 
 def test_the_migration_keeps_objects_and_their_acls(tmp_path, monkeypatch):

@@ -5,6 +5,10 @@ An action is the name of an IAM action without "s3:", and `keys` are the conditi
 
 from __future__ import annotations
 
+import time
+from collections.abc import Iterator
+from typing import TypeVar
+
 from nova0.controller.auth import expiry
 from nova0.controller.auth.aws_policy import document
 from nova0.controller.auth.aws_policy.access import Decision, decide
@@ -17,6 +21,8 @@ from nova0.controller.s3 import acls, errors
 from nova0.controller.s3.spec import SPEC
 from nova0.controller.s3.tables import BucketRow, ObjectRow
 
+T = TypeVar("T")
+TIME_SLICE_S = 0.05
 _DELETIONS = ("DeleteBucket", "DeleteObject", "DeleteObjectVersion")
 _POLICY_ACTIONS = ("GetBucketPolicy", "PutBucketPolicy", "DeleteBucketPolicy")
 # These tables have the actions that an ACL can allow, with the permission that it must grant.
@@ -94,6 +100,15 @@ def check_may_delete_some(caller: Caller, bucket: BucketRow) -> None:
     is_open = bucket.settings.policy or acl_allows(caller, "DeleteObject", bucket)
     if not is_open and not has_role(caller, "DeleteObject", bucket.project_id):
         raise errors.denied()
+
+
+def time_slice(items: list[T]) -> Iterator[T]:
+    """Yield items until the time is up, but at least one, so that a costly policy cannot block other transactions."""
+    deadline = time.monotonic() + TIME_SLICE_S
+    for item in items:
+        yield item
+        if time.monotonic() >= deadline:
+            return
 
 
 def has_role(caller: Caller, action: str, project_id: str) -> bool:

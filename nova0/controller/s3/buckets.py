@@ -84,11 +84,12 @@ def empty(caller: Caller, name: str) -> None:
     """Destroy all versions in a bucket, in several transactions. Stop at one that the caller may not delete."""
 
     def delete_some() -> list[FileRow] | None:
-        bucket, rows = access.bucket(caller, "ListBucketVersions", name), _oldest_versions(name, files.BATCH)
-        for row in rows:
+        bucket, rows = access.bucket(caller, "ListBucketVersions", name), []
+        for row in access.time_slice(_oldest_versions(name, files.BATCH)):
             access.check(caller, "DeleteObject", bucket, row.key)
             if bucket.settings.versioning:
                 access.check(caller, "DeleteObjectVersion", bucket, row.key, keys={"s3:VersionId": row.version_id})
+            rows.append(row)
         return _remove(bucket, rows) if rows else None
 
     _repeat(caller, delete_some)

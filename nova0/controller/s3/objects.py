@@ -157,21 +157,24 @@ def delete(caller: Caller, bucket: str, deletion: Deletion) -> ObjectRow | None:
 
 
 def delete_many(caller: Caller, bucket: str, deletions: list[Deletion]) -> list[ObjectRow | AwsError | None]:
-    """Carry out deletions in one transaction. Return for each one its error or the result of `delete`."""
+    """Carry out deletions in order. Return for each one its error or the result of `delete`."""
 
     def commit() -> tuple[list[ObjectRow | AwsError | None], list[FileRow]]:
         edit = versions.Edit(access.find(bucket))
         results: list[ObjectRow | AwsError | None] = []
-        for deletion in deletions:
+        for deletion in access.time_slice(deletions[len(done) :]):
             try:
                 results.append(_delete(caller, edit, deletion))
             except AwsError as error:
                 results.append(error)
         return results, [] if all(isinstance(one, AwsError) for one in results) else edit.finish()
 
-    results, released = caller.store.write(commit)
-    files.remove(caller.store, caller.services.state_dir, released)
-    return results
+    done: list[ObjectRow | AwsError | None] = []
+    while len(done) < len(deletions):
+        results, released = caller.store.write(commit)
+        files.remove(caller.store, caller.services.state_dir, released)
+        done += results
+    return done
 
 
 def check_length(length: int) -> None:

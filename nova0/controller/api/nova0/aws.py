@@ -8,7 +8,6 @@ from __future__ import annotations
 import mimetypes
 from collections.abc import Iterator
 from contextlib import closing
-from dataclasses import replace
 from typing import Any
 
 from nova0.config import CONF
@@ -175,8 +174,9 @@ def delete_object(request: Request, name: str) -> None:
 
 
 def _caller(request: Request) -> Request:
-    """Return the request with the properties of its connection, which a bucket's policy can test."""
-    return replace(request, aws=Requester(request.environ))
+    """Let a bucket's policy test the properties of the request's connection, and return the request."""
+    request.aws = Requester(request.environ)
+    return request
 
 
 def _key(request: Request) -> str:

@@ -23,6 +23,7 @@ from nova0.controller.api.aws.s3 import (
 )
 from nova0.controller.api.aws.s3.body import UNSIGNED, Body
 from nova0.controller.api.aws.s3.call import Call
+from nova0.controller.auth.aws_policy.requester import GUEST
 from nova0.controller.errors import ApiError, AwsError
 from nova0.controller.s3 import checksums, errors
 from nova0.controller.s3.tables import BucketRow
@@ -115,7 +116,8 @@ def _handle(message: Message, common: dict[str, str]) -> Response:
     else:
         bucket, _, key = path[1:].partition("/")
     found = message.services.store.read_short(lambda: BucketRow.one("name", bucket))
-    common |= cors.response_headers(message, found.settings.cors if found and not control else None)
+    if found and not control and GUEST not in message.environ:  # An isolated guest must not read foreign rules.
+        common |= cors.response_headers(message, found.settings.cors)
     if message.method == "OPTIONS":
         return cors.preflight(message, common)
     signature = _authenticate(message, message.environ["nova0.bucket"])
