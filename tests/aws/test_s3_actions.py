@@ -116,7 +116,9 @@ def test_each_operation_needs_its_actions_and_no_others(tmp_path, monkeypatch):
             for action, slash, key in (one.partition("/") for one in grants)
         ]
         policies = [json.dumps({"Statement": one}) for one in statements]
-        session = RoleSession(arn="session", role_arn="role", user_id="id", policies=policies, sponsors=[])
+        session = RoleSession(
+            arn="session", role_arn="role", user_id="id", server_id="id", policies=policies, sponsors=[]
+        )
         caller = Caller(context=context, services=services, aws=Requester({}, session))
         monkeypatch.setattr(dispatch, "_authenticate", lambda message, _: setattr(message, "caller", caller))
         method, target, *headers = re.sub(r"\bB\b", "bucket", request).replace("=ID", f"={upload_id}").split()

@@ -130,6 +130,13 @@ def test_pages_of_versions_cross_batches_and_common_prefixes_while_the_clock_sta
         assert (rows, prefixes) == ([(key, size) for key in "ac" for size in reversed(range(60))], ["b/"])
 
 
+def test_a_listing_ends_before_the_next_bucket(bucket):
+    bucket.put("k")
+    buckets.create(bucket.caller, "before", region="", settings=Settings(), tags={})
+    pages = [listing.page(bucket.caller, name, listing.Query()) for name in ("before", "bucket")]
+    assert [len(page.objects) for page in pages] == [0, 1]
+
+
 def test_many_deletions_are_spread_over_transactions(bucket, monkeypatch):
     bucket.keep_versions()
     monkeypatch.setattr(access, "TIME_SLICE_S", 0)

@@ -12,7 +12,8 @@ from nova0.controller.s3 import access, versions
 from nova0.controller.s3.tables import BucketRow, ObjectRow
 
 MAX_KEYS = 1000
-_COLUMNS = ("key", "size", "etag", "modified_at", "attributes", "ordinal", "version_id")
+_INDEX = 'is_current, bucket, "key"'
+_COLUMNS = ("bucket", "key", "size", "etag", "modified_at", "attributes", "ordinal", "version_id")
 
 
 class Page(NamedTuple):
@@ -41,8 +42,9 @@ def page(caller: Caller, bucket: str, query: Query) -> Page:
 
     def following(bucket: str, key: str, ordinal: int, count: int) -> list[ObjectRow]:
         comparison = ">=" if ordinal == versions.BEFORE_ALL else ">"
-        condition = f'is_current = TRUE AND bucket = ? AND "key" {comparison} ? ORDER BY "key" LIMIT ?'
-        return ObjectRow.where(condition, bucket, key, count, names=_COLUMNS)
+        # With `bucket = ?`, PostgreSQL can choose the primary key and pass over all noncurrent versions.
+        condition = f"({_INDEX}) {comparison} (TRUE, ?, ?) ORDER BY {_INDEX} LIMIT ?"
+        return [row for row in ObjectRow.where(condition, bucket, key, count, names=_COLUMNS) if row.bucket == bucket]
 
     def read() -> Page:
         owner = access.bucket(caller, "ListBucket", bucket, query.condition_keys())
