@@ -71,11 +71,16 @@ def _swap_volume(cloud: Client, server: str) -> Asked:
     return cloud.swap_volume(server, its[0][0], free[0][0])
 
 
-def _extend_root_disk(cloud: Any, server: str) -> Asked:
-    """Call the service, because only EC2 has a request for this operation."""
-    context = RequestContext(request_id=f"req-{uuid4()}", roles=frozenset({"admin", "member"}))
-    server_actions.extend_root_disk(Caller(context=context, services=cloud.services), server, 5)
-    return Asked(server, "extend_root_disk", 202, context.request_id)
+def service(function: Callable[..., Any], *args: Any, **options: Any) -> Ask:
+    """Call a service directly, for an operation that only EC2 can request."""
+
+    def ask(cloud: Any, server: str) -> Asked:
+        [(user,)] = cloud.sql("SELECT user_id FROM instance WHERE uuid = ?", server)
+        context = RequestContext(request_id=f"req-{uuid4()}", user_id=user, roles=frozenset({"admin", "member"}))
+        function(Caller(context=context, services=cloud.services), server, *args, **options)
+        return Asked(server, function.__name__, 202, context.request_id)
+
+    return ask
 
 
 def _evacuate(cloud: Client, server: str) -> Asked:
@@ -112,10 +117,15 @@ CASES = {
     "eject": Case(
         "change_cdrom", lambda cloud, server: cloud.change_cdrom(server, image_id=None), fails_at="change_cdrom"
     ),
-    "extend-root": Case("extend_root_disk", _extend_root_disk, fails_at="extend_root_disk", drawn=False),
+    "extend-root": Case(
+        "extend_root_disk", service(server_actions.extend_root_disk, 5), fails_at="extend_root_disk", drawn=False
+    ),
     "password": Case("change_password", action("changePassword", {"adminPass": "open sesame"})),
     "crash-dump": Case("trigger_crash_dump", action("trigger_crash_dump")),
     "snapshot": Case("snapshot", action("createImage", {"name": "copy"}), fails_at="offer_disk"),
+    "snapshot-with-reboot": Case(
+        "snapshot", service(server_actions.snapshot, "copy", reboot=True), fails_at="export_disk", drawn=False
+    ),
     "backup": Case(
         "backup", action("createBackup", {"name": "copy", "backup_type": "daily", "rotation": 1}), fails_at="offer_disk"
     ),

@@ -42,7 +42,6 @@ SHELVE = Task(
 class Shelve(Snapshot):
     kind = shown_as = "shelve"
     steps = ("begin", "power_off", "export", "upload", "finish")
-    starts_guest = True  # on its way back
     uploading = TaskState.SHELVING_IMAGE_UPLOADING
     actions = (ServerAction(name="shelve", task=SHELVE),)
 

@@ -1,7 +1,7 @@
 """Snapshot: the root disk, as it is at one moment, becomes an image. The server stays as it is.
 
 If the root disk is a volume, each volume gets a snapshot, and the image is empty and names them. An image from EC2
-also names snapshots of the data volumes if the root disk is local."""
+also names snapshots of the data volumes if the root disk is local, and can have the guest shut down meanwhile."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from typing import Any, ClassVar
 from msgspec import field
 
 from nova0.controller.compute.operations.create_snapshot import await_volume_snapshots
+from nova0.controller.compute.operations.reboot import SOFT
 from nova0.controller.compute.operations.staged import StagedOperation, StagedState, new_disk_id
 from nova0.controller.conductor.kinds import Payload, ServerAction, Task, on_a_host
 from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter, raise_generation, set_instance
@@ -24,15 +25,16 @@ from nova0.controller.image import catalogue, fields, storage
 from nova0.controller.image.operations.image_upload import ImageUpload
 from nova0.controller.quota import check as quota
 from nova0.controller.quota import images as image_quota
-from nova0.controller.servers import block_devices, server_actions
+from nova0.controller.servers import block_devices, preconditions, server_actions
 from nova0.controller.volume.servers import snapshot_images
 from nova0.mesh.errors import FileIncomplete
-from nova0.objects.states import TaskState, VmState
+from nova0.objects.states import PowerState, TaskState, VmState
 from nova0.system import atomic_file
 from nova0.system.threads import offload
 
 HAS_A_DISK = on_a_host(VmState.ACTIVE, VmState.STOPPED, VmState.PAUSED, VmState.SUSPENDED, lock_blocks=False)
 _NOT_INHERITED = ("backup_type", "img_signature", "owner_specified.", "os_hash_", "cache_in_nova", "bittorrent")
+_NEXT_WITH_REBOOT = {"begin": "power_off", "power_off": "take", "export": "start", "start": "upload"}
 
 
 class SnapshotState(StagedState):
@@ -40,6 +42,7 @@ class SnapshotState(StagedState):
     snapshots: list[str] = field(default_factory=list)  # The IDs of the volume snapshots.
     has_local_root: bool = False  # The image gets a copy of the root disk in addition to the snapshots.
     snapshots_taken: bool = False
+    reboots: bool = False  # The guest is off while its disks are saved.
     quiesces: bool = False
     frozen: bool | None = None  # Whether the guest could be frozen. None: it was not tried yet.
     backup_type: str = ""  # Only for a backup.
@@ -50,6 +53,7 @@ class Snapshot(StagedOperation[SnapshotState], ImageUpload[SnapshotState]):
     kind = "snapshot"
     shown_as = "createImage"
     steps: ClassVar[tuple[str, ...]] = ("begin", "export", "upload", "finish")
+    starts_guest = True
     uploading: ClassVar[TaskState] = TaskState.IMAGE_UPLOADING
     actions = (
         ServerAction(
@@ -59,10 +63,13 @@ class Snapshot(StagedOperation[SnapshotState], ImageUpload[SnapshotState]):
 
     @classmethod
     def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
+        if reboots := bool(body.get("reboot")) and row.vm_state == VmState.ACTIVE:
+            preconditions.check(SOFT.name, SOFT.allowed, row, context)
+        data: dict[str, Any] = {"reboots": True} if reboots else {}
         if not (row.spec.root_volume or body.get("mappings")):
-            return cls.queued(row, context, body, {})
-        ids, marks = snapshot_images.take(row, context, body["name"].strip(), body.get("mappings"))
-        data: dict[str, Any] = {"snapshots": ids, "quiesces": bool(ids) and snapshot_images.is_quiesced(row)}
+            return cls.queued(row, context, body, {}) | data
+        ids, marks = snapshot_images.take(row, context, body["name"].strip(), body.get("mappings"), reboots=reboots)
+        data |= {"snapshots": ids, "quiesces": bool(ids) and not reboots and snapshot_images.is_quiesced(row)}
         data |= {"format": "raw"} if row.spec.root_volume else {"has_local_root": True}
         return cls.queued(row, context, body, marks) | data
 
@@ -117,6 +124,19 @@ class Snapshot(StagedOperation[SnapshotState], ImageUpload[SnapshotState]):
     def payload(cls, row: InstanceRow, data: dict[str, Any]) -> Payload:
         return "InstanceActionSnapshotPayload", "1.9", {"snapshot_image_id": data.get("image_id")}
 
+    def following(self, step: str) -> str | None:
+        return _NEXT_WITH_REBOOT[step] if self.state.reboots and step in _NEXT_WITH_REBOOT else super().following(step)
+
+    def take(self) -> Done:
+        """Begin the volume snapshots, which have waited for the guest to be off or frozen."""
+        context = RequestContext(request_id=self.row.request_id, user_id=self.row.user_id)
+        return Done(commit=lambda: snapshot_images.begin(self.state.snapshots, context), next="export")
+
+    def start(self) -> Done:
+        row, host = self.placed()
+        self.starting(host).start(self.uuid, row.generation)
+        return Done(commit=lambda: set_instance(self.uuid, power_state=PowerState.RUNNING))
+
     def export(self) -> Done | RetryAfter:
         if not self.state.snapshots or self.state.snapshots_taken:
             return super().export()
@@ -136,8 +156,7 @@ class Snapshot(StagedOperation[SnapshotState], ImageUpload[SnapshotState]):
         row, host = self.placed()
         self.state.frozen = self.compute(host).freeze(self.uuid, row.generation)
         self._see_quiesced(self.state.frozen)
-        context = RequestContext(request_id=self.row.request_id, user_id=self.row.user_id)
-        return Done(commit=lambda: snapshot_images.begin(self.state.snapshots, context), next="export")
+        return self.take()
 
     def _see_quiesced(self, is_frozen: bool) -> None:
         if not is_frozen and self.instance().spec.image_says("os_require_quiesce"):

@@ -220,13 +220,15 @@ def snapshot(
     *,
     metadata: dict[str, str] | None = None,
     mappings: list[dict[str, Any]] | None = None,
+    reboot: bool = False,
 ) -> OperationRow:
     """Create an image of the server. Its ID is `Snapshot.state_of(operation).image_id`.
 
     `mappings` selects the image's volumes, as in `snapshot_images.take`. By default, the image has all volumes if the
-    root disk is a volume, and otherwise none.
+    root disk is a volume, and otherwise none. With `reboot`, a running guest is off while its disks are saved.
     """
-    return _begin(caller, "createImage", server_id, {"name": name, "metadata": metadata or {}, "mappings": mappings})
+    options = {"name": name, "metadata": metadata or {}, "mappings": mappings, "reboot": reboot}
+    return _begin(caller, "createImage", server_id, options)
 
 
 @service_call(f"{_ACTION} createBackup", needs="member", resource="server")

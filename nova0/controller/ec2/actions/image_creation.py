@@ -53,16 +53,13 @@ _MEMBERS = {
 Source = Callable[[Caller], AbstractContextManager[tuple[Iterator[bytes], int]]]  # It opens the data and has its size.
 
 
-@action(
-    "compute POST /servers/{id}/action createImage",
-    members=_MEMBERS,
-    fixed={"NoReboot": (True,), "SnapshotLocation": ("regional",)},
-)
+@action("compute POST /servers/{id}/action createImage", members=_MEMBERS, fixed={"SnapshotLocation": ("regional",)})
 def create_image(
     account: Account,
     instance_id: str,
     name: str,
     description: str = "",
+    no_reboot: bool = True,  # AWS reboots by default, but released versions of nova0 do not.
     block_device_mappings: Sequence[Item] = (),
     tag_specifications: Sequence[Item] = (),
 ) -> Item:
@@ -72,7 +69,12 @@ def create_image(
     root, mappings = _of_instance(account, server, block_device_mappings)
     with transitions.state_errors(server):
         operation = server_actions.snapshot(
-            account.caller, server.uuid, name, metadata={"description": description}, mappings=mappings
+            account.caller,
+            server.uuid,
+            name,
+            metadata={"description": description},
+            mappings=mappings,
+            reboot=not no_reboot,
         )
     state = Snapshot.state_of(operation)
     id = account.save(kinds.image_id(account, state.image_id), root=root, origin={"SourceInstanceId": instance_id}).id

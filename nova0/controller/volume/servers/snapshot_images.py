@@ -25,14 +25,20 @@ def is_quiesced(server: InstanceRow) -> bool:
 
 
 def take(
-    server: InstanceRow, context: RequestContext, name: str, mappings: list[dict[str, Any]] | None = None
+    server: InstanceRow,
+    context: RequestContext,
+    name: str,
+    mappings: list[dict[str, Any]] | None = None,
+    *,
+    reboots: bool = False,
 ) -> tuple[list[str], dict[str, str]]:
     """Take snapshots, and return their IDs and the image properties that name them in Nova's form. Raise ApiError.
 
     A mapping with an `attachment_id` gets a new snapshot of that volume, and its other keys replace the defaults. Any
-    other mapping is listed as it is. Without `mappings`, every volume of the server gets a snapshot.
+    other mapping is listed as it is. Without `mappings`, every volume of the server gets a snapshot. If the server
+    `reboots`, the snapshots wait for `begin`.
     """
-    held = is_quiesced(server)
+    held = reboots or is_quiesced(server)
     if server.spec.image_says("os_require_quiesce") and not (held or server.vm_state == VmState.STOPPED):
         raise Conflict("The image sets os_require_quiesce, but no guest agent is running: stop the server first.")
     attached = {one.id: one for one in attachments.of_server(server.uuid)}
