@@ -68,6 +68,11 @@ def test_the_root_disk_is_described_but_changed_only_at_its_site(tree):
             call(tree, name, VolumeId=volume["VolumeId"], **parameters)
 
 
+def test_a_shutdown_before_the_termination_is_refused(tree):
+    with pytest.raises(ApiError, match="SkipOsShutdown=false for a running instance in a cell"):
+        call(tree, "TerminateInstances", InstanceIds=[tree.instance], SkipOsShutdown=False)
+
+
 def test_the_times_of_a_stop_and_a_start_are_recorded(tree):
     for name, status, member in [("stop", "SHUTOFF", "StateTransitionReason"), ("start", "ACTIVE", "LaunchTime")]:
         tree.act(tree.server, f"os-{name}")

@@ -134,6 +134,11 @@ class Kind(BaseKind):
         return {}
 
     @classmethod
+    def replaces_earlier(cls, row: InstanceRow, body: Any) -> bool:
+        """Return whether a repeated request for a task with `again` begins a new operation instead of being ignored."""
+        return False
+
+    @classmethod
     def payload(cls, row: InstanceRow, data: dict[str, Any]) -> Payload:
         return "InstanceActionPayload", "1.8", {}
 

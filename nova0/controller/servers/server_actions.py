@@ -40,7 +40,8 @@ def begin_task(
     """Record an operation; None where it is under way already. Raises NotFound, Conflict, BadRequest, Forbidden."""
     row = instances.get(uuid, context, in_cell=kind in ("delete", "cell_move"))
     preconditions.check(task.name, task.allowed, row, context)
-    if task.again and row.task_state == task.state and row.vm_state != VmState.ERROR:
+    is_repeated = task.again and row.task_state == task.state and row.vm_state != VmState.ERROR
+    if is_repeated and not kinds.known()[kind].replaces_earlier(row, body):
         return None
     if row.vm_state == VmState.ERROR and task.allowed.vm_states is not ANY and (state := held_state(row)):
         raise Conflict(

@@ -7,13 +7,16 @@ loses at once: their hosts close its exports.
 
 from __future__ import annotations
 
+import logging
 from typing import Any
 
+import gevent
 from msgspec.structs import replace
 
 from nova0.controller.compute import migrations, remote_servers, server_snapshots, start_permission
 from nova0.controller.compute.consoles import tokens as console_tokens
 from nova0.controller.compute.operations.staged import close_exports
+from nova0.controller.compute.operations.stop import SHUTDOWN_TIMEOUT_S
 from nova0.controller.conductor.base import Operation
 from nova0.controller.conductor.kinds import ANY, Rule, ServerAction, Task
 from nova0.controller.conductor.operation import (
@@ -25,10 +28,12 @@ from nova0.controller.conductor.operation import (
     Wait,
     finish_action,
     message_of,
+    raise_generation,
     record_fault,
     set_instance,
 )
 from nova0.controller.conductor.state import State
+from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, ServerGroupRow, ShelvedFirmwareRow
 from nova0.controller.hooks import Hook
@@ -37,11 +42,13 @@ from nova0.controller.image import catalogue
 from nova0.controller.network import exposure, server_firewall
 from nova0.controller.network import facade as networks
 from nova0.controller.scheduler.hosts import claims
-from nova0.controller.servers.server_actions import system_context
+from nova0.controller.servers.server_actions import system_context, unfinished
 from nova0.controller.volume import attachments
 from nova0.controller.volume.servers import exports, life
 from nova0.mesh.errors import MeshError
 from nova0.objects.states import PowerState, TaskState, VmState
+
+log = logging.getLogger(__name__)
 
 # It returns None when the cell has deleted the server.
 WITHDRAW: Hook[[Operation[Any], InstanceRow], RetryAfter | Wait | None] = Hook("withdraw_server")
@@ -60,12 +67,23 @@ DELETE = Task(
 class DeleteState(State):
     error: str = ""  # The latest error from the host.
     has_left_cell: bool = False  # The server's cell no longer has it, or is no longer linked.
+    shuts_down: bool = False  # The guest has yet to get its time to shut down.
 
 
 class Delete(ServerOperation[DeleteState]):
     kind = "delete"
     actions = (ServerAction(name="forceDelete", task=DELETE),)
     steps = ("supersede", "unhost", "release")
+
+    @classmethod
+    def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
+        return {"shuts_down": True} if body == {"shut_down": True} else {}
+
+    @classmethod
+    def replaces_earlier(cls, row: InstanceRow, body: Any) -> bool:
+        """Let an immediate deletion replace one that waits for the guest."""
+        earlier = (cls.state_of(one) for one in unfinished(row.uuid) if one.kind == cls.kind)
+        return body != {"shut_down": True} and any(state.shuts_down for state in earlier)
 
     def supersede(self) -> Done:
         """No other operation on this server can write since this one was taken up; from here on hosts refuse older
@@ -77,7 +95,19 @@ class Delete(ServerOperation[DeleteState]):
             ).where(InstanceRow.uuid == self.uuid).execute()
             migrations.leave_other_hosts(self.uuid, self.context.scheduler)
 
-        return Done(commit=commit)
+        return Done(commit=commit, next="shut_down" if self.state.shuts_down else None)
+
+    def shut_down(self) -> Done:
+        """Give the guest time to write its cached data. The deletion continues after any failure."""
+        row = self.instance()
+        try:
+            if row.host:
+                with gevent.Timeout(SHUTDOWN_TIMEOUT_S + TIMEOUT_S, TimeoutError(f"{row.host} did not answer in time")):
+                    self.compute(row.host, timeout_s=TIMEOUT_S).stop(self.uuid, row.generation, SHUTDOWN_TIMEOUT_S)
+        except (MeshError, TimeoutError) as error:
+            log.warning("server %s is deleted without a shutdown: %s", self.uuid, message_of(error))
+        self.state.shuts_down = False
+        return Done(commit=lambda: raise_generation(self.uuid), next="unhost")  # The removal overtakes a late stop.
 
     def unhost(self) -> Done | RetryAfter:
         """Guest, disks, taps and metadata gone from its host."""

@@ -30,7 +30,7 @@ declare(
 SOFT_DELETE = Task(name="delete", allowed=Rule(task_states=ANY), state=TaskState.SOFT_DELETING, again=True)
 
 
-def delete(uuid: str, context: RequestContext) -> None:
+def delete(uuid: str, context: RequestContext, *, shut_down: bool = False) -> None:
     """In a transaction: DELETE of a server. A soft one waits for what is under way. What never ran goes at once."""
     if CONF.reclaim_instance_interval:
         row = instances.get(uuid, context, in_cell=True)
@@ -40,7 +40,7 @@ def delete(uuid: str, context: RequestContext) -> None:
         if row.launched_at and has_disk and row.task_state != TaskState.DELETING:
             server_actions.begin_task(SoftDelete.kind, SOFT_DELETE, uuid, context)
             return
-    server_actions.begin("forceDelete", uuid, context)
+    server_actions.begin("forceDelete", uuid, context, {"shut_down": shut_down})
 
 
 class SoftDelete(StagedOperation[StagedState]):

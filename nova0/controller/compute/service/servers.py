@@ -151,10 +151,11 @@ def set_user_data(caller: Caller, server_id: str, user_data: str | None) -> None
 
 @service_call("compute DELETE /servers/{id}", needs="member", resource="server")
 @transactional
-def delete(caller: Caller, server_id: str) -> None:
+def delete(caller: Caller, server_id: str, *, shut_down: bool = False) -> None:
+    """Begin to delete a server. The guest gets time to shut down with `shut_down`, and in every soft delete."""
     if instances.get(server_id, caller.context, in_cell=True).shown_spec.deletion_protected:
         raise Conflict(f"Instance {server_id} has EC2's termination protection. Disable that, or force the deletion.")
-    soft_delete.delete(server_id, caller.context)
+    soft_delete.delete(server_id, caller.context, shut_down=shut_down)
 
 
 @service_call("compute DELETE /servers/{id}/os-server-password", needs="member", resource="server")

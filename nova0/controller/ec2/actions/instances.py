@@ -13,7 +13,7 @@ from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import PortRow
 from nova0.controller.ec2 import instance_types, kinds, transitions, zones
-from nova0.controller.ec2.account import Account, Item, rows_in
+from nova0.controller.ec2.account import Account, Item, rows_in, unsupported
 from nova0.controller.ec2.actions import (
     images,
     instance_profiles,
@@ -31,6 +31,7 @@ from nova0.controller.errors import AwsError
 from nova0.controller.formats.times import timestamp
 from nova0.controller.hosts import privacy
 from nova0.controller.servers import instances
+from nova0.controller.volume.servers import life
 from nova0.controller.volume.tables import VolumeAttachmentRow
 from nova0.objects.states import PowerState, TaskState, VmState
 
@@ -156,14 +157,25 @@ def reboot_instances(account: Account, instance_ids: list[str]) -> None:
             server_actions.reboot(account.caller, row.uuid)
 
 
-@action("compute DELETE /servers/{id}", fixed={"Force": (True,), "SkipOsShutdown": (True,)})
-def terminate_instances(account: Account, instance_ids: list[str]) -> Item:
+@action("compute DELETE /servers/{id}")
+def terminate_instances(
+    account: Account, instance_ids: list[str], force: bool = False, skip_os_shutdown: bool | None = None
+) -> Item:
+    def shuts_down(row: InstanceRow) -> bool:
+        if force or skip_os_shutdown or row.launched_at is None:
+            return False
+        if skip_os_shutdown is None:
+            return life.leaves_volumes(row.uuid)
+        if row.cell and state_of(row) == "running":
+            raise unsupported("SkipOsShutdown=false for a running instance in a cell: stop the instance first")
+        return True
+
     def terminate(row: InstanceRow) -> None:
         if row.deleted_at is None:
             if row.shown_spec.deletion_protected:
                 raise _protected(row, "terminated", "disableApiTermination")
             snapshots.refuse_while_copied(account, row)
-            servers.delete(account.caller, row.uuid)
+            servers.delete(account.caller, row.uuid, shut_down=shuts_down(row))
 
     return {"TerminatingInstances": _change(account, instance_ids, terminate)}
 

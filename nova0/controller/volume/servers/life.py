@@ -124,6 +124,17 @@ def not_ready(uuid: str) -> dict[str, str]:
     return {id: status for id, status in found.items() if status != attachments.resting_status(id)}
 
 
+def leaves_volumes(uuid: str) -> bool:
+    """Return whether one of a server's volumes would remain after the server's deletion."""
+    return any(
+        not one.delete_on_termination
+        or VolumeRow.known("id", one.volume_id).status == "detaching"
+        or snapshots.of_volume(one.volume_id)
+        or len(attachments.of_volume(one.volume_id)) > 1
+        for one in attachments.of_server(uuid)
+    )
+
+
 def release_all(uuid: str, context: RequestContext) -> None:
     """The server ends. A volume that was to go with it stays while it has snapshots or other servers."""
     for one in attachments.of_server(uuid):
