@@ -34,7 +34,7 @@ class LeaderAgent(LeaderAPI):
         self, node: Node, services: Services, app: WsgiApp, epoch: int, is_registered: Callable[[str], bool]
     ) -> None:
         self._node, self._services, self._epoch, self._is_registered = node, services, epoch, is_registered
-        self._app = app
+        self._app, self._tls_apis = app, {one.api for one in api_ports.configured() if one.tls}
         self._clients: dict[tuple[str, int], tuple[str, str]] = {}  # The client and the API of each private connection.
         port = server.Port(server.listen("127.0.0.1", 0), self._serve, None)
         self._server = server.serve_at([port], server.CONNECTIONS_MOST)  # The followers limit each client.
@@ -79,4 +79,6 @@ class LeaderAgent(LeaderAPI):
             start_response("403 Forbidden", [("Content-Length", "0"), ("Connection", "close")])
             return []
         environ["REMOTE_ADDR"], api = known
+        # Bucket policies can require TLS. The follower's port has it if the same port of this controller does.
+        environ["wsgi.url_scheme"] = "https" if api in self._tls_apis else "http"
         return api_ports.at_port(self._app, api)(environ, start_response)
