@@ -25,6 +25,7 @@ from nova0.host.virt.baremetal.http_server import HttpServer
 from nova0.mesh.errors import NotAllowed
 from nova0.objects.errors import DriverError, ImageUnusable, NoSpace, NotSupported
 from nova0.objects.image import ImageRef
+from nova0.objects.instance_profile import MetadataOptions
 from nova0.objects.network.topology import FixedIpv4, Port
 from nova0.objects.states import PowerState, VmState
 from nova0.rpcapi.compute import ComputeAPI
@@ -265,6 +266,13 @@ def test_the_scheduler_offers_nodes_only_what_they_support(specs, kernel, refuse
     request = msgspec.structs.replace(made.request(), flavor=made.flavor(specs=specs), needs=Needs(frozenset(kernel)))
     reason = DriverFilter().lack(host, request)[1]
     assert f"does not support {refused}" in reason if refused else reason == ""
+
+
+def test_a_node_cannot_have_an_instance_profile():
+    request = msgspec.structs.replace(made.request(), metadata_options=MetadataOptions(has_profile=True))
+    assert (
+        "instance profiles" in DriverFilter().lack(made.host(drivers=(capabilities.of(SimulatedDriver),)), request)[1]
+    )
 
 
 @pytest.fixture

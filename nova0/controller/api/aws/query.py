@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import hashlib
-import re
 from collections.abc import Callable, Iterable
 from typing import Any
 
 from nova0.config import CONF
-from nova0.controller.api.aws import other_services, shapes, signing, ssm
+from nova0.controller.api.aws import other_services, routing, shapes, signing, ssm
 from nova0.controller.api.aws.message import XML_DECLARATION, Message, Response, decode_form, escape, printable
 from nova0.controller.api.http import bodies
 from nova0.controller.auth.aws_policy.requester import account_id, user_arn
@@ -24,7 +23,6 @@ NAMESPACES = {
     "sts": "https://sts.amazonaws.com/doc/2011-06-15/",
     "iam": "https://iam.amazonaws.com/doc/2010-05-08/",
 }
-_SCOPE = re.compile(r"(?:/|%2F)([A-Za-z0-9_.-]{1,64})(?:/|%2F)aws4_request")
 _COMMON = [
     "Action",
     "Version",
@@ -121,8 +119,7 @@ def _identity_result(message: Message, service: str, name: str, given: dict[str,
 
 def _service(message: Message) -> str:
     """Return the service that the request claims to be signed for, which determines the form of its errors."""
-    scope = _SCOPE.search(message.headers.get("authorization", "") or message.environ.get("QUERY_STRING", ""))
-    return scope[1] if scope else "ec2"
+    return routing.signed_service(message.environ) or "ec2"
 
 
 def _error(message: Message, error: ApiError) -> Response:

@@ -20,7 +20,7 @@ from nova0.controller.specs import registry
 OWN_PORT = "nova0.aws_port"  # This key of the WSGI environment names the API of a dedicated port.
 EC2_PATH = "/services/Cloud"
 _BUCKET = "SELECT 1 FROM s3_bucket WHERE name = ?"
-_SCOPE = re.compile(r"(?:/|%2F)([a-z0-9-]{1,40})(?:/|%2F)aws4_request")
+_SCOPE = re.compile(r"(?:/|%2F)([A-Za-z0-9_.-]{1,64})(?:/|%2F)aws4_request")
 
 declare(
     [
@@ -45,6 +45,12 @@ declare(
 )
 
 
+def signed_service(environ: dict[str, Any]) -> str:
+    """Return the service in the scope of a version 4 signature, or "". The signature is not verified."""
+    scope = _SCOPE.search(environ.get("HTTP_AUTHORIZATION", "")) or _SCOPE.search(environ.get("QUERY_STRING", ""))
+    return scope[1] if scope else ""
+
+
 class Router:
     """Chooses the AWS front end for a request, and imports it on first use."""
 
@@ -57,8 +63,8 @@ class Router:
         if "HTTP_X_AUTH_TOKEN" in environ and OWN_PORT not in environ:
             return None
         authorization, query = environ.get("HTTP_AUTHORIZATION", ""), environ.get("QUERY_STRING", "")
-        if scope := _SCOPE.search(authorization) or _SCOPE.search(query):
-            return scope[1] if scope[1] in registry.aws_apis() else "ec2"  # The Query protocol refuses the others.
+        if service := signed_service(environ):
+            return service if service in registry.aws_apis() else "ec2"  # The Query protocol refuses the others.
         if authorization.startswith("AWS ") or ("AWSAccessKeyId=" in query and "Action=" not in query):
             return "s3"
         if OWN_PORT in environ:

@@ -142,7 +142,7 @@ def _principals(statement: dict[str, Any]) -> frozenset[str]:
         for name in _texts(names, "Principal"):
             if not re.fullmatch(_PRINCIPALS[kind], name):
                 raise PolicyError(f"The principal {name} is invalid.")
-            found.add(re.sub(r"^arn:aws:iam::([0-9]+):root$", r"\1", name))
+            found.add(re.sub(r"^arn:aws:iam::([0-9]+):root\Z", r"\1", name))
     return frozenset(found)
 
 
