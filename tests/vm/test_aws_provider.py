@@ -4,6 +4,7 @@ import json
 import shutil
 import subprocess
 import sys
+from functools import partial
 
 import pytest
 
@@ -38,6 +39,15 @@ class Client:
         assert done.returncode == 0, done.stdout[-4000:] + done.stderr
         return done.stdout
 
+    def opentofu(self, journey):
+        """Prepare a configuration and an SSH key, and return a function that runs OpenTofu."""
+        prefix = programs.from_conda_forge("opentofu-aws", "opentofu=1.11.5", "terraform-provider-aws=6.46.0")
+        self.environment |= {"TF_CLI_ARGS": "-no-color", "TF_INPUT": "0"}
+        shutil.copy(programs.JOURNEYS / journey, self.folder)
+        run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(self.folder / "key"))
+        self.run(prefix / "bin/tofu", "init", f"-plugin-dir={prefix / 'plugins'}")
+        return partial(self.run, prefix / "bin/tofu")
+
     def call(self, service, action, **parameters):
         return json.loads(self.run(sys.executable, "-c", CALL, service, action, json.dumps(parameters)))
 
@@ -53,14 +63,10 @@ def lab(switch, capability_cache, tiny_image):
 
 
 def test_apply_gives_a_working_server_and_destroy_leaves_nothing(lab, switch, tmp_path):
-    prefix = programs.from_conda_forge("opentofu-aws", "opentofu=1.11.5", "terraform-provider-aws=6.46.0")
     lab.nova0("lab1", "network", "lan", "10.77.0.200-10.77.0.209")
     client = Client(lab, tmp_path)
-    client.environment |= {"TF_CLI_ARGS": "-no-color", "TF_INPUT": "0"}
-    shutil.copy(programs.JOURNEYS / "web.tf", tmp_path)
-    run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(tmp_path / "key"))
-    client.run(prefix / "bin/tofu", "init", f"-plugin-dir={prefix / 'plugins'}")
-    client.run(prefix / "bin/tofu", "apply", "-auto-approve")
+    tofu = client.opentofu("web.tf")
+    tofu("apply", "-auto-approve")
     outputs = json.loads((tmp_path / "terraform.tfstate").read_text())["outputs"]
     address = outputs["address"]["value"]
 
@@ -73,8 +79,8 @@ def test_apply_gives_a_working_server_and_destroy_leaves_nothing(lab, switch, tm
     assert ssh("wget -qO- http://127.0.0.1:81/") == "hello\n"
     assert fetch(switch, f"{address}:81") == ""
     assert ssh("cat /sys/block/vdb/size") == f"{2**30 // 512}\n"
-    assert "No changes." in client.run(prefix / "bin/tofu", "plan")
-    client.run(prefix / "bin/tofu", "destroy", "-auto-approve")
+    assert "No changes." in tofu("plan")
+    tofu("destroy", "-auto-approve")
     assert lab.servers() == {}
     assert [one["IsDefault"] for one in client.call("ec2", "describe_vpcs")["Vpcs"]] == [True]
     assert client.call("ec2", "describe_volumes")["Volumes"] == client.call("s3", "list_buckets")["Buckets"] == []
