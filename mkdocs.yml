@@ -85,6 +85,10 @@ nav:
       - reference/operations.md
       - reference/api-differences.md
       - reference/aws.md
+      - reference/ec2-instances.md
+      - reference/vpc.md
+      - reference/s3.md
+      - reference/iam.md
       - reference/api-extensions.md
       - reference/agent-api.md
       - reference/surfaces.md
