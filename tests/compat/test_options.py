@@ -127,7 +127,7 @@ gateways.build(view, links.look("lab1", "c", uplinks="169.254.0.0/17", tunnels=F
 ip(f"addr add 10.99.0.5/24 dev {view.bridge}")
 ip(f"addr add fe80::5/64 dev {view.bridge} nodad")
 ip(f"route add {METADATA} dev {view.bridge}")
-host = types.SimpleNamespace(host="lab1", guests=types.SimpleNamespace(instance_at=lambda *_: an_instance(1)))
+host = types.SimpleNamespace(host="lab1", bus=None, guests=types.SimpleNamespace(instance_at=lambda *_: an_instance(1)))
 print(ComputeHost._metadata_server(host).serve(view.id, namespace)[1])
 for address in (METADATA, f"{METADATA6}%{view.bridge}"):
     with socket.create_connection((address, 80), timeout=30) as connection:
