@@ -8,11 +8,11 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
+from nova0.controller.auth.aws_policy.requester import account_id
 from nova0.controller.caller import Caller
 from nova0.controller.db.base_table import Table, placeholders
 from nova0.controller.ec2.tables import RecordRow
 from nova0.controller.errors import AwsError
-from nova0.controller.identity.signers import account_id
 
 R = TypeVar("R")
 T = TypeVar("T", bound=Table)

@@ -7,7 +7,6 @@ from typing import NamedTuple
 import msgspec
 
 from nova0.controller.auth.aws_policy.requester import RoleSession
-from nova0.controller.auth.aws_policy.requester import account_id as account_id
 from nova0.controller.auth.tokens import Identity, TokenInvalid, look_up, mark_of
 from nova0.controller.db.identity_tables import CredentialRow, UserRow
 from nova0.controller.identity import credentials, login

@@ -15,11 +15,10 @@ from nova0.controller.api.aws import routing  # noqa: F401 - It declares the opt
 from nova0.controller.api.http import bodies
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
-from nova0.controller.auth.aws_policy.requester import Requester
+from nova0.controller.auth.aws_policy.requester import Requester, account_id
 from nova0.controller.errors import ApiError, BadRequest, Conflict, Forbidden
 from nova0.controller.formats import validation as v
 from nova0.controller.formats.times import timestamp
-from nova0.controller.identity.signers import account_id
 from nova0.controller.s3.spec import MAX_KEY_BYTES, SPEC
 from nova0.controller.specs import registry
 

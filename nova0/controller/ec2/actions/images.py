@@ -6,6 +6,7 @@ import math
 from collections.abc import Sequence
 from dataclasses import replace
 
+from nova0.controller.auth.aws_policy.requester import account_id
 from nova0.controller.caller import Caller
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
@@ -19,7 +20,6 @@ from nova0.controller.ec2.kinds import IMAGE
 from nova0.controller.ec2.registry import action
 from nova0.controller.errors import ApiError, AwsError
 from nova0.controller.formats.times import timestamp
-from nova0.controller.identity.signers import account_id
 from nova0.controller.image.service import images as service
 from nova0.controller.servers import block_devices
 
