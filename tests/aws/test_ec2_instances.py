@@ -159,6 +159,8 @@ def test_the_settings_of_an_instance_are_stored_and_changed(account):
     result = ec2.modify_instance_credit_specification(InstanceCreditSpecifications=changes)
     assert result["UnsuccessfulInstanceCreditSpecifications"][0]["Error"]["Code"] == "InvalidInstanceID.NotFound"
     assert (settings(id), account.instance(id)["PrivateDnsName"]) == (settings(running(account)), id)
+    ec2.monitor_instances(InstanceIds=[id])
+    assert settings(id)[1] == "enabled"
     assert error_of(account.run, CpuOptions={"CoreCount": 1, "ThreadsPerCore": 1}) == "UnsupportedOperation"
     assert error_of(account.run, CreditSpecification={"CpuCredits": "many"}) == "InvalidParameterValue"
 

@@ -123,7 +123,9 @@ def test_blocks_are_associated_with_an_existing_vpc_and_removed(ec2):
 
 def test_a_public_address_needs_an_internet_gateway_and_can_be_turned_off(account, ec2):
     vpc = Vpc(ec2, ipv6=True)
-    vpc.egress_only_gateway()
+    gateway = vpc.egress_only_gateway()
+    [shown] = ec2.describe_egress_only_internet_gateways()["EgressOnlyInternetGateways"]
+    assert (shown["EgressOnlyInternetGatewayId"], shown["Attachments"][0]["VpcId"]) == (gateway, vpc.id)
     ec2.detach_internet_gateway(InternetGatewayId=vpc.gateway, VpcId=vpc.id)
     instance = account.run(SubnetId=vpc.public)
     id, nic = instance["InstanceId"], {"NetworkInterfaceId": instance["NetworkInterfaces"][0]["NetworkInterfaceId"]}
@@ -139,6 +141,10 @@ def test_a_public_address_needs_an_internet_gateway_and_can_be_turned_off(accoun
 
 def test_a_network_acl_stores_only_entries_that_allow_everything(ec2):
     acl = {"NetworkAclId": ec2.describe_network_acls()["NetworkAcls"][0]["NetworkAclId"], "Egress": False}
+    associate = partial(ec2.replace_network_acl_association, NetworkAclId=acl["NetworkAclId"])
+    id = ec2.describe_network_acls()["NetworkAcls"][0]["Associations"][0]["NetworkAclAssociationId"]
+    assert associate(AssociationId=id)["NewAssociationId"] == id
+    assert error_of(associate, AssociationId="aclassoc-1") == "InvalidAssociationID.NotFound"
     allow = acl | {"RuleNumber": 100, "Protocol": "-1", "RuleAction": "allow"}
     create = partial(ec2.create_network_acl_entry, **allow, CidrBlock="0.0.0.0/0")
     assert error_of(create) == "NetworkAclEntryAlreadyExists"

@@ -5,12 +5,17 @@ from __future__ import annotations
 
 import os
 import random
+from contextlib import suppress
+from unittest.mock import patch
 
 import gevent
 import pytest
+from botocore.exceptions import ConnectionClosedError
 
 from nova0.controller.conductor import kinds
+from nova0.controller.ec2.kinds import VOLUME
 from nova0.host.virt.fake import FAIL_KEY
+from tests.aws.clouds import ISOLATED, Account
 from tests.faults.processes import Cloud
 from tests.operations import checker
 from tests.operations.cases import CASES, OPTIONS, ready_for
@@ -54,6 +59,19 @@ def cloud(tmp_path_factory):
         made.stop()
 
 
+def extend_root_disk(client, server):
+    """Send the EC2 request, because the case of the matrix calls a service in its own process."""
+    [(user, project)] = client.sql("SELECT user_id, project_id FROM instance WHERE uuid = ?", server)
+    key = client.request("POST", f"/identity/v3/users/{user}/credentials/OS-EC2", {"tenant_id": project}).json()[
+        "credential"
+    ]
+    with (
+        patch.dict(os.environ, ISOLATED),
+        suppress(ConnectionClosedError),
+    ):  # The controller may crash before it answers.
+        Account(client.url, key["access"], key["secret"], None).ec2.modify_volume(VolumeId=VOLUME.id_of(server), Size=5)
+
+
 def crashed(cloud, process, name, point, fails=""):
     """The state of the operation at its end; where it is done, the server is as its case says. `fails`: what the
     fake driver is to fail at."""
@@ -65,7 +83,7 @@ def crashed(cloud, process, name, point, fails=""):
             wait_until(lambda: process.host not in cloud.up(), "the host is shown as down", interval_s=0.03)
         process.start(crash_at=point)
         wait_until(lambda: len(cloud.up()) == 2, "both hosts are up", interval_s=0.03)
-        asking = gevent.spawn(case.ask, client, server)
+        asking = gevent.spawn(extend_root_disk if name == "extend-root" else case.ask, client, server)
         try:
             wait_until(
                 process.died, lambda: f"a crash at {point}: {client.sql('SELECT kind, error FROM operation')[-2:]}"
