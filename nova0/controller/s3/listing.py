@@ -21,7 +21,7 @@ class Page(NamedTuple):
     objects: list[ObjectRow]
     prefixes: list[str]
     next_marker: str | None  # It is None on the last page.
-    next_version: str | None  # It is also None if the page ends with a common prefix.
+    next_version: str | None  # This marker is also None if the last entry is a common prefix.
 
 
 class Query(NamedTuple):

@@ -36,7 +36,7 @@ class Part(NamedTuple):
 
 
 class Expected(NamedTuple):
-    """What the client says about the completed object. Each value can be empty."""
+    """The client declares these values for the completed object. An empty value is not checked."""
 
     checksum: str
     checksum_type: str
