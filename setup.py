@@ -89,6 +89,7 @@ setup(
         ],
         "nova0.volume_drivers": [
             "file=nova0.host.volumes.file.driver:FileVolumeDriver",
+            "lvm=nova0.host.volumes.lvm.driver:LvmVolumeDriver",
             "rbd=nova0.host.volumes.rbd.driver:RbdVolumeDriver",
             "fake=nova0.host.volumes.fake:FakeVolumeDriver",
         ],

@@ -14,8 +14,7 @@ from pathlib import Path
 
 import gevent
 
-from nova0.host.volumes import connectors
-from nova0.host.volumes.file import serving
+from nova0.host.volumes import connectors, serving
 from nova0.host.volumes.storage_daemon import StorageDaemon, running
 from tests.operations.client import HOST
 from tests.vm.hosts import run

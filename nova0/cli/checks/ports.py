@@ -58,7 +58,7 @@ def needed(look: Look) -> list[Range]:
     from nova0.config import CONF
     from nova0.host.network.firewall.packets import VXLAN_PORT
     from nova0.host.network.wireguard import underlay  # noqa: F401  (these two declare the options that are read here)
-    from nova0.host.volumes.file import serving  # noqa: F401
+    from nova0.host.volumes import serving  # noqa: F401
 
     tunnel = CONF.underlay_port if CONF.encrypt_underlay else VXLAN_PORT
     return [

@@ -23,9 +23,10 @@ declare(
         cfg.ListOpt(
             "volume_backends",
             default=["auto"],
-            help="Volume pools on this host, each as NAME:DRIVER or NAME:DRIVER:ARGUMENT, e.g. ssd:file:/mnt/ssd, or "
-            "NAME:rbd:POOL[:CONF[:USER]] for Ceph. auto means file:file (stored under state_path), or fake:fake with "
-            "the fake driver, or no pool if the drivers support no volumes. If empty, the host has no pools.",
+            help="Volume pools on this host, each as NAME:DRIVER or NAME:DRIVER:ARGUMENT, e.g. ssd:file:/mnt/ssd, "
+            "thin:lvm:VOLUME_GROUP/THIN_POOL, nas:iscsi:/PATH/TO/SETTINGS, or NAME:rbd:POOL[:CONF[:USER]] for Ceph. "
+            "auto means file:file (stored under state_path), or fake:fake with the fake driver, or no pool if the "
+            "drivers support no volumes. If empty, the host has no pools.",
         ),
     ]
 )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -9,10 +10,12 @@ from pathlib import Path
 from typing import ClassVar
 
 from nova0.drivers.findings import Finding, Look
+from nova0.host.disk import overlay
+from nova0.host.disk.copies import QemuImg
 from nova0.host.disk.ownership import Owner
 from nova0.host.volumes.credentials import Credentials
 from nova0.objects.backup import Bitmaps
-from nova0.objects.errors import NotSupported
+from nova0.objects.errors import ImageUnusable, NotSupported
 from nova0.objects.host import Trouble
 from nova0.objects.image import ImageRef
 from nova0.objects.volume import CopyFormat, Export, Pool, Source, Targets, Volume
@@ -32,6 +35,7 @@ class Machine:
     owner: Owner
     credentials: Credentials
     local_servers: list[Callable[[Export], Path | None]] = field(default_factory=list)  # Drivers add themselves.
+    reserved_ports: list[Callable[[], set[int]]] = field(default_factory=list)  # Each pool lists its TCP ports.
 
     def local_socket(self, export: Export) -> Path | None:
         """Ask this host's pools to serve an export on a UNIX socket when they can, and return that socket's path."""
@@ -45,6 +49,19 @@ class Image:
     ref: ImageRef
     fetch: Callable[[], Path]
 
+    def open(self, qemu_img: QemuImg, max_bytes: int) -> tuple[str, int]:
+        """Fetch and inspect the image, and return its name for qemu-img and its virtual size in bytes."""
+        disk_format = {"raw": "raw", "iso": "raw", "qcow2": "qcow2"}.get(self.ref.disk_format)
+        if disk_format is None:
+            raise ImageUnusable(f"image {self.ref.name} is {self.ref.disk_format}: upload it as raw or qcow2")
+        path = self.fetch()
+        if (size := overlay.stands_alone(path, disk_format)) > max_bytes:
+            raise ImageUnusable(
+                f"image {self.ref.name} needs {-(-size // GIB)} GiB: create a volume of at least that size"
+            )
+        node = qemu_img.node(path, disk_format) | ({"backing": None} if disk_format == "qcow2" else {})
+        return f"json:{json.dumps(node)}", size
+
 
 class VolumeDriver(ABC):
     """Generations are not its matter: it is asked only what the store still wants, and but for `create` and `delete`
@@ -56,6 +73,7 @@ class VolumeDriver(ABC):
 
     name: ClassVar[str]  # that of its entry point
     extends_online: ClassVar[bool] = False
+    monitors_pool: ClassVar[bool] = False  # `pool` returns at once, and each change in it is reported immediately.
     shared: ClassVar[bool] = False  # its volumes are on no host: others may take them over, and none goes with this one
 
     def __init__(self, backend: str, argument: str, machine: Machine) -> None:

@@ -6,9 +6,8 @@ import contextlib
 from collections.abc import Iterator
 from pathlib import Path
 
-from nova0.host.volumes import connectors, storage_daemon
+from nova0.host.volumes import connectors, serving, storage_daemon
 from nova0.host.volumes.backends import backends
-from nova0.host.volumes.file import serving
 from nova0.host.volumes.records import Records
 from nova0.host.volumes.relay import process as relay
 from nova0.host.volumes.storage_daemon import StorageDaemon

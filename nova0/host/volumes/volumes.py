@@ -65,7 +65,7 @@ class Volumes:
             self._open(driver)
             self._keepers.append(gevent.spawn(self._keep, driver))
         self._keepers.append(gevent.spawn(self.finish_deletes))
-        if self._unopened or self.held() or any(driver.shared for driver in self.drivers.values()):
+        if self._unopened or self.held() or any(one.shared or one.monitors_pool for one in self.drivers.values()):
             self._used.set()
 
     def close(self) -> None:
@@ -454,7 +454,7 @@ class Volumes:
 
     def _keep(self, driver: VolumeDriver) -> None:
         def news() -> object:
-            pool = self._pool(driver) if driver.shared else None
+            pool = self._pool(driver) if driver.shared or driver.monitors_pool else None
             return self._unopened.get(driver.backend), self._troubles.get(driver.backend, []), pool
 
         self._used.wait()

@@ -5,7 +5,7 @@ import signal
 
 import pytest
 
-from nova0.host.volumes.file import serving
+from nova0.host.volumes import serving
 from tests.unit.volumes.driver_contract import captured
 from tests.unit.volumes.storage_lab import does, new_id
 

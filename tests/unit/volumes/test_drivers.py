@@ -62,7 +62,7 @@ def test_a_host_has_one_pool_by_default():
 
     assert drivers(["auto"]) == [("file", "file")] and drivers(["auto"], True) == [("fake", "fake")]
     assert drivers([]) == drivers([""]) == []
-    refused = {"ssd": "NAME:DRIVER", "a:lvm": "use fake, file", "../a:file": "letters"}
+    refused = {"ssd": "NAME:DRIVER", "a:tape": "use fake, file", "../a:file": "letters"}
     for entry, words in refused.items():
         with pytest.raises(DriverError, match=f"lab1: volume_backends: .*{words}"):
             drivers([entry])

@@ -11,8 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from nova0.host.volumes import connectors, peer_sockets
-from nova0.host.volumes.file import serving
+from nova0.host.volumes import connectors, peer_sockets, serving
 from nova0.host.volumes.relay import nbd, process
 from nova0.host.volumes.relay.journal import Journal
 from nova0.objects.errors import VolumeError

@@ -50,8 +50,9 @@ def begin(
     kind = types.of(type_id or row.type_id)
     wanted = VolumeRow(project_id=row.project_id, type_id=kind.id, zone="" if to or types.zones(kind) else row.zone)
     wanted.size_gb = row.size_gb + sum(one.size_gb for one in kept)
+    conditions = list(_conditions(row, to, is_alive, is_mirrored=bool(mirrored_by)))
     try:
-        host, backend = pool_selection.choose(wanted, is_alive, also=list(_conditions(row, to, is_alive)))
+        host, backend = pool_selection.choose(wanted, is_alive, also=conditions)
     except NoValidHost as error:
         raise BadRequest(f"Volume {row.id} can't be migrated. {error.message}") from None
     target = VolumeRow.create(
@@ -70,7 +71,9 @@ def begin(
     work.begin(holds.KIND, row, context, target=target.id, mirrored_by=mirrored_by, retype=type_id is not None)
 
 
-def _conditions(row: VolumeRow, to: str | None, is_alive: Callable[[str], bool]) -> Iterator[pool_selection.Condition]:
+def _conditions(
+    row: VolumeRow, to: str | None, is_alive: Callable[[str], bool], *, is_mirrored: bool
+) -> Iterator[pool_selection.Condition]:
     known = pools.everything(is_alive)
     own = next((view for view in known if (view.host, view.pool.backend) == (row.host, row.backend)), None)
     if own is None or not own.alive:
@@ -88,6 +91,11 @@ def _conditions(row: VolumeRow, to: str | None, is_alive: Callable[[str], bool])
         lambda view: view.name != own.name,
         "none differs from the current pool: ask an admin to add one to volume_backends",
     )
+    if is_mirrored:  # QEMU cannot see or make holes in a thin logical volume, so its mirror writes every block.
+        yield (
+            lambda view: "lvm" not in (own.pool.driver, view.pool.driver) or view.pool.free_gb > row.size_gb,
+            f"none has the {row.size_gb} GiB free that a mirror to or from LVM takes: stop the server first",
+        )
     if own.pool.driver != "fake":
         yield lambda view: view.pool.driver != "fake", "none stores data: the fake backend is only simulated"
 

@@ -8,13 +8,12 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from nova0.host.disk import overlay
 from nova0.host.disk.copies import QemuImg
 from nova0.host.disk.ownership import Owner
 from nova0.host.volumes import storage_daemon
 from nova0.host.volumes.driver import GIB, Check, Image
 from nova0.host.volumes.encryption import luks, luks2
-from nova0.objects.errors import DriverError, ImageUnusable, VolumeError
+from nova0.objects.errors import DriverError, VolumeError
 from nova0.objects.image import ImageRef
 from nova0.objects.volume import LUKS_HEADER_BYTES, Volume, VolumeKey
 from nova0.system import memfd
@@ -46,7 +45,7 @@ def of(
 
 
 def _write(qemu_img: QemuImg, volume: Volume, key: VolumeKey, image: Image | None, target: Path, check: Check) -> None:
-    source, size = _source(qemu_img, image, volume) if image else ("", 0)
+    source, size = image.open(qemu_img, volume.size_gb * GIB) if image else ("", 0)
     with memfd.holding(offload(luks.header, key)) as header, memfd.holding(luks.passphrase(key).encode()) as secret:
         os.ftruncate(header, LUKS_HEADER_BYTES + -(-size // luks.SECTOR) * luks.SECTOR)
         from_header, unlock = qemu_img.passed(header), f"secret,id=key,file={qemu_img.passed(secret)}"
@@ -60,18 +59,3 @@ def _write(qemu_img: QemuImg, volume: Volume, key: VolumeKey, image: Image | Non
             with memfd.holding(offload(luks2.header, key)) as header2:
                 source = qemu_img.passed(header2)
                 qemu_img.run(["convert", "-n", "-f", "raw", "-O", "qcow2", source, qemu_img.name(target)], check)
-
-
-def _source(qemu_img: QemuImg, image: Image, volume: Volume) -> tuple[str, int]:
-    """Its name for qemu-img, and the bytes that a guest sees of it."""
-    disk_format = {"raw": "raw", "iso": "raw", "qcow2": "qcow2"}.get(image.ref.disk_format)
-    if disk_format is None:
-        raise ImageUnusable(f"image {image.ref.name} is {image.ref.disk_format}: upload it as raw or qcow2")
-    base = image.fetch()
-    size = overlay.stands_alone(base, disk_format)
-    if size > volume.size_gb * GIB:
-        raise ImageUnusable(
-            f"image {image.ref.name} needs {-(-size // GIB)} GiB: create a volume of at least that size"
-        )
-    node = qemu_img.node(base, disk_format) | ({"backing": None} if disk_format == "qcow2" else {})
-    return f"json:{json.dumps(node)}", size

@@ -9,7 +9,7 @@ from typing import Any
 
 from nova0.host.disk.ownership import Owner
 from nova0.host.volumes import backup_job
-from nova0.host.volumes.file.serving import NODE, Serving
+from nova0.host.volumes.serving import NODE, Serving
 from nova0.objects.backup import Bitmaps
 from nova0.objects.errors import CaptureInterrupted
 

@@ -19,29 +19,26 @@ from nova0.drivers.findings import OK, WARNING, Finding, Look
 from nova0.host.disk import copies, file_server, overlay
 from nova0.host.disk.copies import QemuImg
 from nova0.host.disk.file_server import slow_call
-from nova0.host.volumes import storage_daemon
-from nova0.host.volumes.driver import GIB, Check, Image, Machine, VolumeDriver
+from nova0.host.volumes.driver import GIB, Check, Image, Machine
 from nova0.host.volumes.file import capture
+from nova0.host.volumes.file.disk import FileDisk
 from nova0.host.volumes.file.pool_path import PoolPath, Probe
-from nova0.host.volumes.file.serving import NODE, Serving
-from nova0.host.volumes.storage_daemon import Refused, Running
+from nova0.host.volumes.served_driver import PROGRAMS, ServedDriver, require_programs
+from nova0.host.volumes.serving import NODE
+from nova0.host.volumes.storage_daemon import Refused
 from nova0.objects.backup import Bitmaps
-from nova0.objects.errors import DriverError, ImageUnusable, NoSpace, VolumeError, VolumeNotFound
-from nova0.objects.host import Trouble
-from nova0.objects.volume import CopyFormat, Export, NbdTarget, Pool, Source, Volume
+from nova0.objects.errors import NoSpace, VolumeError, VolumeNotFound
+from nova0.objects.volume import CopyFormat, Pool, Source, Volume
 from nova0.system import atomic_file
-from nova0.system.packages import install_hint
 
-PROGRAMS = {storage_daemon.PROGRAM: storage_daemon.PACKAGE, "qemu-img": "qemu-utils", "setpriv": "util-linux"}
 MOMENT = "copy"  # the snapshot that a copy is made of, for as long as that takes
 BEGUN = f"{MOMENT}.begun"  # a file, from before that snapshot is made until after it is gone
 CAPTURING = "capture.begun"  # This file exists while the storage daemon may have a backup job.
 SNAPSHOT_S = 600.0
 
 
-class FileVolumeDriver(VolumeDriver):
+class FileVolumeDriver(ServedDriver):
     name = "file"
-    extends_online = True
 
     def __init__(self, backend: str, argument: str, machine: Machine) -> None:
         super().__init__(backend, argument, machine)
@@ -51,8 +48,6 @@ class FileVolumeDriver(VolumeDriver):
         self._probe = Probe(self.folder)
         if argument:
             file_server.register(self.folder)
-        self._servings: dict[str, Serving] = {}
-        machine.local_servers.append(self._serve_locally)
 
     @classmethod
     def findings(cls, argument: str, look: Look) -> list[Finding]:
@@ -73,31 +68,13 @@ class FileVolumeDriver(VolumeDriver):
             folder.rmdir()
 
     def open(self, volume_ids: list[str]) -> None:
-        for program, package in PROGRAMS.items():
-            if shutil.which(program) is None:
-                raise VolumeError(f"{program} was not found: {install_hint(package)}")
+        require_programs()
         if self.argument and self._probe.usage() is None and not file_server.offload(os.path.isdir, self.argument):
             raise VolumeError(f"{self.argument} is not a directory: create or mount it")
         if not volume_ids:
             self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._refuse_missing()
-        running = storage_daemon.running() if volume_ids else {}
-        for volume_id in volume_ids:
-            self._serving(volume_id, running).upkeep()
-
-    def upkeep(self) -> list[Trouble]:
-        for serving in self._servings.values():
-            serving.upkeep()
-        failures = (serving.restarts.failure for serving in self._servings.values())
-        return [
-            Trouble(what=what, remedy="fix the cause; guests that use the volume wait until then")
-            for what in failures
-            if what
-        ]
-
-    def close(self) -> None:
-        for serving in list(self._servings.values()):
-            serving.close()
+        super().open(volume_ids)
 
     def pool(self) -> Pool:
         total, free = self._usage()
@@ -127,10 +104,7 @@ class FileVolumeDriver(VolumeDriver):
 
     def delete(self, volume_id: str) -> None:
         self._refuse_missing()
-        serving = self._serving(volume_id, None if volume_id in self._servings else storage_daemon.running())
-        serving.set(())
-        serving.close()
-        del self._servings[volume_id]
+        self._stop_serving(volume_id)
         with contextlib.suppress(FileNotFoundError):
             slow_call(shutil.rmtree, self.folder / volume_id)
         slow_call(atomic_file.sync_folder, self.folder)
@@ -244,16 +218,8 @@ class FileVolumeDriver(VolumeDriver):
         self.delete_snapshot(volume_id, MOMENT)
         (self.folder / volume_id / BEGUN).unlink(missing_ok=True)
 
-    def exports(self, volume_id: str) -> tuple[Export, ...]:
-        wanted = self._serving(volume_id).wanted
-        return wanted.exports if wanted else ()
-
-    def set_exports(self, volume_id: str, exports: tuple[Export, ...]) -> NbdTarget | None:
-        return self._serving(volume_id).set(exports)
-
-    def _serve_locally(self, export: Export) -> Path | None:
-        found = [one for one in self._servings.values() if one.wanted and export in one.wanted.exports]
-        return found[0].serve_locally(export) if found else None
+    def _served_disk(self, volume_id: str) -> FileDisk:
+        return FileDisk(self._disk(volume_id), self.machine.owner)
 
     def _disk(self, volume_id: str) -> Path:
         return self.folder / volume_id / "disk.qcow2"
@@ -265,16 +231,6 @@ class FileVolumeDriver(VolumeDriver):
         for holder in self._holders(volume_id, snapshot_id):
             return holder
         raise VolumeNotFound(f"volume {volume_id} has no snapshot {snapshot_id}")
-
-    def _serving(self, volume_id: str, among: Running | None = None) -> Serving:
-        if volume_id not in self._servings:
-            self._servings[volume_id] = Serving(
-                self.machine, volume_id, self._disk(volume_id), self._ports, among or {}
-            )
-        return self._servings[volume_id]
-
-    def _ports(self) -> set[int]:
-        return {serving.wanted.port for serving in self._servings.values() if serving.wanted}
 
     def _refuse_full(self, disk: Path) -> None:
         """After a snapshot a write takes new room also where it took none before, and a guest is paused without."""
@@ -318,17 +274,9 @@ class FileVolumeDriver(VolumeDriver):
             slow_call(Path.unlink, new, missing_ok=True)
 
     def _from_image(self, image: Image, volume: Volume, new: Path, check: Check) -> None:
-        disk_format = {"raw": "raw", "iso": "raw", "qcow2": "qcow2"}.get(image.ref.disk_format)
-        if disk_format is None:
-            raise ImageUnusable(f"image {image.ref.name} is {image.ref.disk_format}: upload it as raw or qcow2")
-        base = image.fetch()
         with self._qemu_img() as qemu_img:
-            size = overlay.stands_alone(base, disk_format)
-            if size > volume.size_bytes:
-                raise ImageUnusable(
-                    f"image {image.ref.name} needs {-(-size // GIB)} GiB: create a volume of at least that size"
-                )
-            qemu_img.run(["convert", "-O", "qcow2", _named(qemu_img, base, disk_format), qemu_img.name(new)], check)
+            source, _ = image.open(qemu_img, volume.size_bytes)
+            qemu_img.run(["convert", "-O", "qcow2", source, qemu_img.name(new)], check)
 
     def _convert(self, holder: Path, snapshot_id: str, disk_format: str, target: Path, check: Check) -> None:
         """Beside a daemon that writes to the file: nothing of a snapshot moves while no other is made or removed."""
@@ -362,14 +310,6 @@ class FileVolumeDriver(VolumeDriver):
             else:
                 with self._qemu_img() as qemu_img:
                     qemu_img.run(["snapshot", "-c" if make else "-d", snapshot_id, _named(qemu_img, holder)])
-
-    @contextlib.contextmanager
-    def _qemu_img(self) -> Iterator[QemuImg]:
-        try:
-            with QemuImg(storage_daemon.apart(self.machine.owner)) as qemu_img:
-                yield qemu_img
-        except DriverError as error:
-            raise VolumeError(error.message) from error
 
 
 def _folder(backend: str, argument: str, state_dir: Path) -> Path:

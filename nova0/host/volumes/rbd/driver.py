@@ -7,7 +7,6 @@ New bytes go into a new image, which then becomes the volume. An earlier image g
 from __future__ import annotations
 
 import contextlib
-import json
 import logging
 import os
 import subprocess
@@ -20,13 +19,12 @@ import gevent
 import msgspec
 
 from nova0.drivers.findings import OK, WARNING, Finding, Look
-from nova0.host.disk import overlay
 from nova0.host.guests.locks import Locks
 from nova0.host.volumes import storage_daemon
 from nova0.host.volumes.driver import GIB, Check, Image, Machine, VolumeDriver
 from nova0.host.volumes.rbd import key_types
 from nova0.host.volumes.rbd.access import PYTHON, CephPool, Converter
-from nova0.objects.errors import DriverError, ImageUnusable, NoSpace, Stale, VolumeError
+from nova0.objects.errors import DriverError, NoSpace, Stale, VolumeError
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
 from nova0.objects.volume import CopyFormat, Export, Pool, RbdTarget, RbdTargets, Source, Volume
@@ -201,7 +199,7 @@ class RbdVolumeDriver(VolumeDriver):
     def _fill(self, volume: Volume, image: dict[str, Any], content: Source | Image, check: Check) -> None:
         with self._converter() as converter, contextlib.ExitStack() as stack:
             if isinstance(content, Image):
-                source = _file_of(content, image["size"], converter)
+                source, _ = content.open(converter, image["size"])
             else:
                 source, size = stack.enter_context(self._reading(content, converter))
                 if size > image["size"]:
@@ -228,20 +226,6 @@ class RbdVolumeDriver(VolumeDriver):
                 yield converter
         except DriverError as error:
             raise VolumeError(error.message) from error
-
-
-def _file_of(image: Image, most_bytes: int, converter: Converter) -> str:
-    disk_format = {"raw": "raw", "iso": "raw", "qcow2": "qcow2"}.get(image.ref.disk_format)
-    if disk_format is None:
-        raise ImageUnusable(f"image {image.ref.name} is {image.ref.disk_format}: upload it as raw or qcow2")
-    base = image.fetch()
-    size = overlay.stands_alone(base, disk_format)
-    if size > most_bytes:
-        raise ImageUnusable(
-            f"image {image.ref.name} needs {-(-size // GIB)} GiB: create a volume of at least that size"
-        )
-    node = converter.node(base, disk_format)
-    return "json:" + json.dumps({**node, "backing": None} if disk_format == "qcow2" else node)
 
 
 def _has_rbd(qemu_img: str) -> bool:

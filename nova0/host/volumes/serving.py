@@ -11,16 +11,14 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import fcntl
 import hashlib
 import json
 import logging
 import os
-import posix
 import random
-import struct
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
+from typing import Any, Protocol
 
 import msgspec
 from gevent import socket
@@ -28,12 +26,12 @@ from gevent.lock import RLock
 from oslo_config import cfg, types
 
 from nova0.config import CONF, declare
-from nova0.host.disk import file_server, ownership
+from nova0.host.disk import ownership
 from nova0.host.volumes import storage_daemon
 from nova0.host.volumes.driver import Machine
-from nova0.host.volumes.file.restarts import Restarts
 from nova0.host.volumes.records import write_with_reserve
 from nova0.host.volumes.relay.nbd import CACHED_SUFFIX
+from nova0.host.volumes.restarts import Restarts
 from nova0.host.volumes.storage_daemon import Command, Running, StorageDaemon
 from nova0.objects.errors import VolumeError
 from nova0.objects.fields import HostName, PortNumber, Word, one_machines
@@ -47,8 +45,6 @@ FOLDER = "volume-exports"  # below state_path
 LOCAL_SOCKETS = "local"  # This directory is in FOLDER, and relays receive it as a descriptor.
 NODE = "volume"
 GRACEFUL_S = 1.0  # for a daemon to end by itself
-WRITERS_BYTE = 101  # of an image's file: each QEMU that may write to it holds a lock there
-_LOCK = "hhqqi"  # struct flock
 
 declare(
     [
@@ -70,14 +66,21 @@ class _Wanted(msgspec.Struct, frozen=True, kw_only=True):
     port: PortNumber
 
 
-class Serving:
-    """Whoever works on the volume's file holds `lock`: no daemon starts or ends meanwhile. `taken`: the ports that
-    other volumes have."""
+class Disk(Protocol):
+    """Gives a storage daemon access to the data of one volume. The methods raise VolumeError or OSError."""
 
-    def __init__(
-        self, machine: Machine, volume_id: str, disk: Path, taken: Callable[[], set[int]], among: Running
-    ) -> None:
-        self._machine, self._id, self._disk, self._taken = machine, volume_id, disk, taken
+    def opened(self) -> contextlib.AbstractContextManager[tuple[dict[str, Any], int]]:
+        """Provide QEMU's block node, and the descriptor that the node refers to."""
+
+    def refuse_other_writer(self) -> None:
+        """Raise VolumeError if the kernel knows of a writer, such as a daemon that nova0 has lost track of."""
+
+
+class Serving:
+    """Runs the daemon of one volume. No daemon starts or ends while a caller holds `lock`."""
+
+    def __init__(self, machine: Machine, volume_id: str, disk: Disk, among: Running) -> None:
+        self._machine, self._id, self._disk = machine, volume_id, disk
         self._file = machine.state_dir / FOLDER / f"{volume_id}.json"
         self.daemon, self.lock = StorageDaemon(self._file.with_suffix(".qmp"), among), RLock()
         self.restarts = Restarts(f"{machine.host}: volume {volume_id} is not served", self._restart)
@@ -117,8 +120,8 @@ class Serving:
             self._settle()
             if self.wanted is None:
                 self._file.parent.mkdir(mode=0o700, exist_ok=True)
-                with ownership.opened(self._disk, 0) as disk:
-                    self.daemon.start(self._machine.owner, ["--blockdev", self._block_node(disk)], [disk], [])
+                with self._disk.opened() as (node, disk):
+                    self.daemon.start(self._machine.owner, ["--blockdev", _blockdev(node)], [disk], [])
         try:
             yield
         finally:
@@ -132,7 +135,7 @@ class Serving:
         with self.lock:
             self._settled = False
             self.daemon.stop(storage_daemon.ANSWER_S)
-            self._refuse_other_writer()
+            self._disk.refuse_other_writer()
             try:
                 yield
             finally:
@@ -190,7 +193,7 @@ class Serving:
             self._settled = False
             self.daemon.stop(GRACEFUL_S)
             self._local_socket.unlink(missing_ok=True)
-            self._refuse_other_writer()
+            self._disk.refuse_other_writer()
             if self.wanted and self.wanted.exports == (self._relayed,):
                 self._start_local(self.wanted)
             elif self.wanted:
@@ -239,10 +242,10 @@ class Serving:
         try:
             with (
                 storage_daemon.listen_at(unready, self._machine.owner) as listener,
-                ownership.opened(self._disk, 0) as disk,
+                self._disk.opened() as (node, disk),
             ):
                 server = f"addr.type=fd,addr.str={listener.fileno()}"
-                arguments = ["--blockdev", self._block_node(disk), "--nbd-server", server]
+                arguments = ["--blockdev", _blockdev(node), "--nbd-server", server]
                 commands = self._commands(wanted, is_local=True)
                 self.daemon.start(self._machine.owner, arguments, [disk, listener.fileno()], commands)
             self._local_socket.hardlink_to(unready)
@@ -262,41 +265,18 @@ class Serving:
         let_in = ("object-add", {"qom-type": "authz-list", "id": "hosts", "policy": "deny", "rules": rules})
         with (
             ownership.opened(self._machine.credentials.folder, os.O_DIRECTORY) as tls,
-            ownership.opened(self._disk, 0) as disk,
+            self._disk.opened() as (node, disk),
         ):
             arguments = [
                 *storage_daemon.tls_object(tls, "server"),
-                *("--blockdev", self._block_node(disk)),
+                *("--blockdev", _blockdev(node)),
                 *("--nbd-server", f"addr.type=fd,addr.str={listener.fileno()},tls-creds=tls,tls-authz=hosts"),
             ]
             descriptors = [tls, disk, listener.fileno()]
             self.daemon.start(self._machine.owner, arguments, descriptors, [*self._commands(wanted), let_in])
 
-    def _block_node(self, disk: int) -> str:
-        """Give the open volume file to the daemon's user, and return the value of --blockdev for it."""
-        file_server.call(lambda _: self._machine.owner.descriptor(disk), self._disk)
-        volume = {
-            "driver": "qcow2",
-            "node-name": NODE,
-            "file": {"driver": "file", "filename": f"/proc/self/fd/{disk}", "locking": "on"},
-            "backing": None,
-            "discard": "unmap",
-            "cache": {"direct": file_server.call(_takes_direct, self._disk)},
-        }
-        return json.dumps(volume)
-
-    def _refuse_other_writer(self) -> None:
-        """The kernel's word that nothing is left, should there be a daemon that we do not know."""
-        with contextlib.suppress(FileNotFoundError), ownership.opened(self._disk, 0) as disk:
-            asked = struct.pack(_LOCK, fcntl.F_WRLCK, os.SEEK_SET, WRITERS_BYTE, 1, 0)
-            held = file_server.call(lambda _: fcntl.fcntl(disk, fcntl.F_OFD_GETLK, asked), self._disk)
-            if struct.unpack(_LOCK, held)[0] != fcntl.F_UNLCK:
-                raise VolumeError(
-                    f"another program has the volume open for writing: stop that program (fuser -v {self._disk})"
-                )
-
     def _listen_anywhere(self) -> int:
-        free = list(set(CONF.volume_ports) - self._taken())
+        free = list(set(CONF.volume_ports).difference(*(ports() for ports in self._machine.reserved_ports)))
         for port in random.sample(free, len(free)):
             try:
                 self._listen(port)
@@ -341,11 +321,5 @@ class Serving:
             return None
 
 
-def _takes_direct(disk: Path) -> bool:
-    try:
-        posix.close(os.open(disk, os.O_RDONLY | os.O_DIRECT))
-    except OSError as error:
-        if error.errno != errno.EINVAL:
-            raise
-        return False
-    return True
+def _blockdev(node: dict[str, Any]) -> str:
+    return json.dumps(node | {"node-name": NODE, "discard": "unmap"})

@@ -1,0 +1,55 @@
+"""Opens a volume's qcow2 file for its storage daemon."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import fcntl
+import os
+import posix
+import struct
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from nova0.host.disk import file_server, ownership
+from nova0.objects.errors import VolumeError
+
+WRITERS_BYTE = 101  # Each QEMU that may write to an image holds a lock on this byte of the file.
+_LOCK = "hhqqi"  # struct flock
+
+
+@dataclass
+class FileDisk:
+    """Implements `serving.Disk`."""
+
+    path: Path
+    owner: ownership.Owner
+
+    @contextlib.contextmanager
+    def opened(self) -> Iterator[tuple[dict[str, Any], int]]:
+        with ownership.opened(self.path, 0) as descriptor:
+            file_server.call(lambda _: self.owner.descriptor(descriptor), self.path)
+            file = {"driver": "file", "filename": f"/proc/self/fd/{descriptor}", "locking": "on"}
+            cache = {"direct": file_server.call(_supports_direct_io, self.path)}
+            yield {"driver": "qcow2", "file": file, "backing": None, "cache": cache}, descriptor
+
+    def refuse_other_writer(self) -> None:
+        with contextlib.suppress(FileNotFoundError), ownership.opened(self.path, 0) as descriptor:
+            wanted = struct.pack(_LOCK, fcntl.F_WRLCK, os.SEEK_SET, WRITERS_BYTE, 1, 0)
+            held = file_server.call(lambda _: fcntl.fcntl(descriptor, fcntl.F_OFD_GETLK, wanted), self.path)
+            if struct.unpack(_LOCK, held)[0] != fcntl.F_UNLCK:
+                raise VolumeError(
+                    f"another program has the volume open for writing: stop that program (fuser -v {self.path})"
+                )
+
+
+def _supports_direct_io(path: Path) -> bool:
+    try:
+        posix.close(os.open(path, os.O_RDONLY | os.O_DIRECT))
+    except OSError as error:
+        if error.errno != errno.EINVAL:
+            raise
+        return False
+    return True

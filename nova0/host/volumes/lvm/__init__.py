@@ -1,0 +1,1 @@
+"""The driver `lvm`, which stores volumes in a thin pool."""
