@@ -51,6 +51,8 @@ nav:
       - how-to/volume-backups.md
       - how-to/encrypt-volumes.md
       - how-to/volume-pools.md
+      - how-to/lvm.md
+      - how-to/iscsi.md
       - how-to/lan.md
       - how-to/networks.md
       - how-to/floating-ips.md

@@ -90,6 +90,7 @@ setup(
         "nova0.volume_drivers": [
             "file=nova0.host.volumes.file.driver:FileVolumeDriver",
             "lvm=nova0.host.volumes.lvm.driver:LvmVolumeDriver",
+            "iscsi=nova0.host.volumes.iscsi.driver:IscsiVolumeDriver",
             "rbd=nova0.host.volumes.rbd.driver:RbdVolumeDriver",
             "fake=nova0.host.volumes.fake:FakeVolumeDriver",
         ],

@@ -83,6 +83,12 @@ class VolumeAgent(VolumeAPI):
     def begin_capture(self, volume: Volume, capture_id: str, bitmaps: Bitmaps) -> None:
         self._machine.captures.begin(capture_id, partial(sources.volume, self._volumes, volume, bitmaps))
 
+    def lun_size(self, volume: Volume) -> int:
+        return self._volumes.lun_size(volume)
+
+    def disconnect(self, attachment_id: str, export_name: str) -> None:
+        self._machine.connectors.revoke(attachment_id, export_name)
+
     @every(300)
     def finish_volume_deletes(self) -> None:
         """Remove what is left of volumes whose delete was cut short."""

@@ -45,7 +45,8 @@ from nova0.objects.volume import Pool
 # 0: it does not say. 1: live migration. 2: CD drives. 3: volumes. 4: blank local disks.
 # 5: online extend through a connector, LUKS2, IPv6 router gateways.
 # 6: EC2 metadata options, instance profiles, changed user data on config drives, the route tables of VPCs.
-SERVICE_VERSION = 6
+# 7: iSCSI volumes.
+SERVICE_VERSION = 7
 
 # The controller lists this as the `what` of a Trouble for a host with which it has no protocol in common.
 INCOMPATIBLE_VERSION = "incompatible version"

@@ -18,6 +18,10 @@ CopyFormat = Literal["raw", "qcow2"]  # of a copy that becomes an image
 PublicKey = Annotated[bytes, Meta(min_length=1, max_length=256)]  # on P-256, as DER
 Der = Annotated[bytes, Meta(min_length=1, max_length=4096)]  # an X.509 certificate
 CephKey = Annotated[str, Meta(pattern=r"\A[A-Za-z0-9+/]{16,254}={0,2}\Z")]  # base64, as Ceph prints it; never logged
+_ISCSI_NAME = r"(?:iqn|eui|naa)\.[A-Za-z0-9._:-]{1,219}"
+IscsiName = Annotated[str, Meta(pattern=rf"\A{_ISCSI_NAME}\Z")]
+LunName = Annotated[str, Meta(pattern=rf"\A{_ISCSI_NAME}/(?:25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])\Z")]
+Portal = Annotated[str, Meta(pattern=r"\A(?:[A-Za-z0-9.-]{1,240}|\[[0-9A-Fa-f:.]{2,45}\]):[1-9][0-9]{0,4}\Z")]
 LUKS_HEADER_BYTES = 2 * 1024**2  # what an encrypted volume takes of its pool beyond its size
 
 
@@ -41,7 +45,7 @@ class Pool(msgspec.Struct, frozen=True, kw_only=True):
     total_gb: Size
     free_gb: Size
     extends_online: bool = False
-    shared: Word = ""  # the same on all hosts that name this one pool of Ceph
+    shared: Word = ""  # the same on all hosts that name one Ceph pool or iSCSI portal
     trouble: Line = ""  # why it takes nothing now, with the remedy
 
 
@@ -66,6 +70,7 @@ class Volume(msgspec.Struct, frozen=True, kw_only=True):
     size_gb: Size
     encrypted: bool = False
     label: VolumeLabel | None = None  # The unfinished target of a migration has none.
+    lun: LunName | None = None  # An iSCSI volume is this TARGET/NUMBER.
 
     @property
     def size_bytes(self) -> int:
@@ -128,8 +133,27 @@ class RbdTargets(msgspec.Struct, frozen=True, kw_only=True, tag="rbds"):
     targets: Annotated[dict[ExportName, RbdTarget], Meta(max_length=4096)]
 
 
-Target = NbdTarget | RbdTarget | FakeTarget  # of one export
-Targets = NbdTarget | RbdTargets | FakeTarget  # of all exports of a volume
+class IscsiLogin(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Holds the address of a NAS, and the CHAP credentials if it needs any."""
+
+    portal: Portal
+    initiator: IscsiName = "iqn.2008-11.org.linux-kvm:nova0"
+    user: Name = ""
+    secret: Name = ""
+
+    def __repr__(self) -> str:
+        return f"IscsiLogin({self.portal})"
+
+
+class IscsiTarget(msgspec.Struct, frozen=True, kw_only=True, tag="iscsi"):
+    """Names a LUN, to which a guest's host connects directly."""
+
+    login: IscsiLogin
+    lun: LunName
+
+
+Target = NbdTarget | RbdTarget | IscsiTarget | FakeTarget  # of one export
+Targets = NbdTarget | RbdTargets | IscsiTarget | FakeTarget  # of all exports of a volume
 
 
 def target_of(export: Export, targets: Targets | None) -> Target | None:

@@ -8,7 +8,7 @@ from nova0.objects.backup import Bitmaps
 from nova0.objects.fields import Name, Size, Uuid
 from nova0.objects.image import ImageRef
 from nova0.objects.recovery import SnapshotIds, VolumeCopies
-from nova0.objects.volume import CopyFormat, Export, PublicKey, Source, Targets, Volume, VolumeKey
+from nova0.objects.volume import CopyFormat, Export, ExportName, PublicKey, Source, Targets, Volume, VolumeKey
 
 
 class VolumeAPI(Surface):
@@ -106,3 +106,11 @@ class VolumeAPI(Surface):
     @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
     def begin_capture(self, volume: Volume, capture_id: Uuid, bitmaps: Bitmaps) -> None:
         """Start a point-in-time copy, which `ComputeAPI.read_capture` reads. An encrypted volume stays encrypted."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
+    def lun_size(self, volume: Volume) -> Size:  # type: ignore[empty-body]
+        """Log in to the volume's iSCSI LUN and return its size in bytes, without recording the volume."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True, destructive=True)
+    def disconnect(self, attachment_id: Uuid, export_name: ExportName) -> None:
+        """End the connection of a guest on this host to an iSCSI LUN. A missing connection is not an error."""

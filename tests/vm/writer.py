@@ -78,7 +78,7 @@ class Writer:
         """Fails unless the file has all that was acknowledged, or up to `last`; returns the highest that it has."""
         last, found = last or self.acknowledged(), 0
         with tempfile.NamedTemporaryFile() as raw:
-            run("qemu-img", "convert", "-U", "-f", "qcow2", "-O", "raw", str(disk), raw.name)
+            run("qemu-img", "convert", "-U", "-f", disk.suffix[1:] or "raw", "-O", "raw", str(disk), raw.name)
             sector = lambda number: os.pread(raw.fileno(), 512, (self._first + number * STRIDE) * 512)  # noqa: E731
             while sector(found + 1).rstrip() == f"{self._name} {found + 1}".encode():
                 found += 1

@@ -113,13 +113,19 @@ class Backup:
                 if item.kind == "server":
                     self._save_server(item, captures)
                 elif saved := self._client.ask("capture.volume", SavedVolume | None, id=item.id):
-                    self.manifest.volumes[item.id] = self._read_volume(item, *self._begin_volume(saved, captures))
+                    self._save_volume(item, saved, captures)
         except (MeshError, Failure) as error:
             self.manifest.failed[item.id] = f"{title(item)}: {error}"
             if isinstance(error, NotSupported) and item.kind == "server":
                 self.manifest.failed[item.id] += f" (the server property {BACKUP_PROPERTY}=false excludes it)"
             return not isinstance(error, CaptureInterrupted | Stale)
         return True
+
+    def _save_volume(self, item: Item, saved: SavedVolume, captures: ExitStack) -> None:
+        if saved.volume.lun:
+            self.notes.append(f"{title(item)} is left out, because it is an iSCSI LUN: back it up on the NAS")
+        else:
+            self.manifest.volumes[item.id] = self._read_volume(item, *self._begin_volume(saved, captures))
 
     def _save_server(self, item: Item, captures: ExitStack) -> None:
         saved: SavedServer | None = self._client.ask("capture.server", SavedServer | None, id=item.id)
@@ -141,7 +147,7 @@ class Backup:
         firmware = capture.ask(
             "begin_server", FirmwareState, uuid=item.id, disk=saved.instance.disk, bitmaps=bitmaps, hold=bool(volumes)
         )
-        begun = {one.label.id: self._begin_volume(one, captures) for one in volumes if one}
+        begun = {one.label.id: self._begin_volume(one, captures) for one in volumes if one and not one.volume.lun}
         capture.ask("resume")
         formats = [disk.disk_format for disk in capture.wait(partial(self._progress.stage, title(item))).values()]
         disks = self._read(item, capture, bases)

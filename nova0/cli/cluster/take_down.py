@@ -74,14 +74,14 @@ def volumes_here(state_path: Path) -> str:
 
 
 def volumes_in_ceph(state_path: Path) -> str:
-    """For people: "the volumes in Ceph (pool fast)", or "". Raises Failure."""
+    """For people: "the volumes in Ceph or on a NAS (pool fast)", or "". Raises Failure."""
     from nova0.host.volumes import removal
 
     try:
         names = removal.shared_pools(state_path)
     except VolumeError as error:
         raise Failure(f"{error.message}. Nothing was removed") from error
-    return f"the volumes in Ceph (pool {', '.join(sorted(names))})" if names else ""
+    return f"the volumes in Ceph or on a NAS (pool {', '.join(sorted(names))})" if names else ""
 
 
 def guests_here(args: argparse.Namespace) -> int:

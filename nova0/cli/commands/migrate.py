@@ -26,7 +26,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     server_names.configure_one(parser)
     parser.add_argument("host", nargs="?", metavar="HOST", help="destination host (default: chosen by the scheduler)")
     parser.add_argument(
-        "--with-volumes", action="store_true", help="then move its volumes to the same host, except those in Ceph"
+        "--with-volumes",
+        action="store_true",
+        help="then move its volumes to the same host, except those in Ceph or on a NAS",
     )
     how = parser.add_mutually_exclusive_group()
     how.add_argument(

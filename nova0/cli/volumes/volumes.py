@@ -20,8 +20,8 @@ def find(cloud: Cloud, name: str, kind: str = "volume", **filters: str) -> dict[
     return servers.chosen(list(cloud.pages(SERVICE, f"/{kind}s/detail", f"{kind}s", **filters)), name, kind)
 
 
-def refuse_taken(cloud: Cloud, name: str) -> None:
-    if cloud.get(SERVICE, "/volumes", name=name)["volumes"]:
+def refuse_taken(cloud: Cloud, name: str, **filters: str) -> None:
+    if cloud.get(SERVICE, "/volumes", name=name, **filters)["volumes"]:
         raise Failure(f"a volume named {name!r} already exists: choose another name")
 
 
@@ -38,7 +38,9 @@ def follow(
     return outcome(cloud, args, answer, id or answer.json()[kind]["id"], kind)
 
 
-def outcome(cloud: Cloud, args: argparse.Namespace, answer: Any, id: str, kind: str = "volume") -> dict[str, Any]:
+def outcome(
+    cloud: Cloud, args: argparse.Namespace, answer: Any, id: str, kind: str = "volume", **filters: str
+) -> dict[str, Any]:
     """As `follow`, of a call that was answered so."""
     progress = Progress(quiet=args.json)
     try:
@@ -51,7 +53,9 @@ def outcome(cloud: Cloud, args: argparse.Namespace, answer: Any, id: str, kind: 
         ) from None
     finally:
         progress.end()
-    messages = cloud.get(SERVICE, "/messages", request_id=answer.headers["X-OpenStack-Request-Id"])["messages"]
+    messages = cloud.get(SERVICE, "/messages", request_id=answer.headers["X-OpenStack-Request-Id"], **filters)[
+        "messages"
+    ]
     if messages or now["status"].startswith("error"):
         why = messages[0]["user_message"] if messages else "the status was set manually"
         raise Failure(f"{kind} {name_of(now)} is {now['status']}: {cloud.qualify_hints(why)}")

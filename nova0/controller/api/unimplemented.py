@@ -64,9 +64,9 @@ _CALLS = {  # service -> the beginning of a path, "*" for any one part of it -> 
         "group_types": "volume groups",
         "groups": "volume groups",
         "manageable_snapshots": "managing existing backend snapshots",
-        "manageable_volumes": "managing existing backend volumes",
+        "manageable_volumes": "listing manageable volumes",
         "os-snapshot-manage": "managing existing backend snapshots",
-        "os-volume-manage": "managing existing backend volumes",
+        "os-volume-manage": "listing manageable volumes",
         "workers": "volume service clusters",
     },
 }  # fmt: skip

@@ -112,6 +112,7 @@ def exclusive_volume(uuid: str, volume_id: str) -> VolumeRow:
     if volume is None or users != {uuid}:
         why = "is attached to other servers too" if uuid in users else "is no longer attached to the server"
         raise Conflict(f"Volume {volume_id} {why}. Change that, or leave the volumes out.")
+    work.refuse_if_lun(volume, "snapshots", "Leave the volumes out.")
     work.require(volume, "be saved or restored with its server", "in-use", "error")
     work.refuse_while_copied(volume)
     work.refuse_if_read_only(volume)

@@ -11,7 +11,8 @@ from nova0.controller.errors import Conflict
 from nova0.controller.hosts import deferred_calls, zones
 from nova0.controller.recovery import adoption
 from nova0.controller.recovery.inventory import Inventory
-from nova0.controller.volume import attachments, types, usage, work
+from nova0.controller.volume import attachments, types, usage, volumes, work
+from nova0.controller.volume.servers import exports
 from nova0.controller.volume.tables import (
     VolumeAttachmentRow,
     VolumeExportRow,
@@ -32,6 +33,8 @@ def create(saved: SavedVolume) -> VolumeRow:
     """Create the row of a volume, without a pool. The project's default type replaces a type that does not exist."""
     label, encrypted = saved.label, saved.volume.encrypted
     require_project(label.project_id)
+    if saved.volume.lun:
+        volumes.refuse_managed(saved.volume.lun)
     if encrypted and not saved.wrapped_key:
         raise Conflict("The volume is encrypted, and only the database that was replaced has its key.")
     candidates = sorted(
@@ -53,6 +56,7 @@ def create(saved: SavedVolume) -> VolumeRow:
         type_id=kind.id,
         multiattach=types.is_multiattach(kind),
         zone="",
+        lun=saved.volume.lun,
         bootable=label.bootable,
         read_only=saved.read_only,
         properties=saved.properties,
@@ -154,6 +158,11 @@ def follow_exports(inventory: Inventory, volume_id: str, updated: Collection[str
     if (not is_ahead and subjects.isdisjoint(updated)) or any(map(inventory.is_busy, subjects)):
         return
     table = VolumeExportRow
+    if row.lun:  # The pool's host does not know who is connected to a LUN.
+        for attachment in attached:
+            if host := InstanceRow.known("uuid", attachment.server_id).host:
+                exports.ensure(attachment, host)
+        return
     table.delete().where(table.volume_id == volume_id, table.name.not_in([one.name for one in copy.exports])).execute()
     for attachment in attached:
         host = InstanceRow.known("uuid", attachment.server_id).host

@@ -39,6 +39,8 @@ def noted(attachment: VolumeAttachmentRow) -> dict[str, Any]:
 def reserve(volume: VolumeRow, server_id: str | None, **columns: Any) -> VolumeAttachmentRow:
     """A new attachment. Raises BadRequest where the volume takes none now."""
     work.refuse_while_migrated(volume)
+    if columns.get("delete_on_termination"):
+        work.refuse_if_lun(volume, "delete_on_termination", work.UNMANAGE_HINT)
     others = of_volume(volume.id)
     if volume.status != "available" and not (volume.multiattach and volume.status in _FOLLOWS):
         raise BadRequest(

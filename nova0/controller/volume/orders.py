@@ -27,6 +27,7 @@ def on_the_wire(row: VolumeRow) -> Volume:
         size_gb=row.size_gb,
         encrypted=encrypted,
         label=None if row.is_migration_target else label_of(row),
+        lun=row.lun,
     )
 
 

@@ -26,6 +26,9 @@ def obstacles(project_ids: Sequence[str], alive: set[str]) -> Iterator[str]:
     """Describe what other projects depend on. Call this inside a transaction."""
     for query in _USES:
         yield from ownership.foreign_uses(project_ids, query)
+    for row in VolumeRow.where("lun IS NOT NULL"):
+        if row.project_id in project_ids:
+            yield f"volume {row.id} is an iSCSI LUN (release it with `nova0 volume unmanage`)"
     for operation in OperationRow.where(f"state IN {UNFINISHED} AND subject_kind = 'volume'"):
         target = VolumeRow.one("id", operation.subject)
         if target is None or target.project_id in project_ids:

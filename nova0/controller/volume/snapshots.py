@@ -34,6 +34,7 @@ def create(
 ) -> VolumeSnapshotRow:
     """It is `creating`, and the conductor makes it `available` or `error`. `force`: also of a volume that is in use.
     One that is `held` waits for `begin`."""
+    work.refuse_if_lun(volume, "snapshots")
     work.require(volume, "take a snapshot", "available", *(["in-use"] if force else []))
     if not ignore_quota:
         quotas.check(volume.project_id, types.of(volume.type_id), snapshots=1, gigabytes=volume.size_gb)

@@ -94,5 +94,8 @@ SPEC = ServiceSpec(
         Dependent("volume_transfer", on_reset=True),
     ),
     history=("volume_usage",),
-    checks=(Check("volumes", "volume.health:failed_pools", has_offline_form=True),),
+    checks=(
+        Check("volumes", "volume.health:failed_pools", has_offline_form=True),
+        Check("iSCSI volumes", "volume.health:blocked_luns"),
+    ),
 )

@@ -38,8 +38,10 @@ class VolumeRow(Table):
     key_id = CharField(null=True)  # None: it is not encrypted
     name_id = CharField(null=True)  # what its pool calls it, once it was migrated
     migration_status = CharField(null=True)  # migrating, completing, success, error; or target:ID, see `migration`
+    lun = CharField(null=True)  # An iSCSI volume is this TARGET/NUMBER.
+    lun_sessions = JsonField(null=True)  # This maps export names to [host, attachment ID]: see servers/lun_sessions.py.
 
-    publishes = (Publication("volumes", id="id", ignored_columns=("generation",)),)
+    publishes = (Publication("volumes", id="id", ignored_columns=("generation", "lun_sessions")),)
 
     class Meta:
         table_name = "volume"

@@ -8,7 +8,7 @@ from typing import Any
 from nova0.controller.context import RequestContext
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.operation_tables import OperationRow
-from nova0.controller.errors import BadRequest, NotFound
+from nova0.controller.errors import BadRequest, Conflict, NotFound
 from nova0.controller.hosts import zones
 from nova0.controller.image import boot_image
 from nova0.controller.volume import attachments, messages, quotas, snapshots, types, work
@@ -62,6 +62,7 @@ def record(
         _inherit(row, snapshot, VolumeRow.known("id", snapshot.volume_id))
     elif source_volume_id is not None:
         source = get(source_volume_id, context)
+        work.refuse_if_lun(source, "clones")
         work.require(source, "be cloned", "available", "in-use")
         _inherit(row, source, source)
     if row.size_gb < 1:
@@ -125,6 +126,7 @@ def image_properties(image: ImageRow) -> dict[str, str]:
 
 def reimage(row: VolumeRow, image_id: str, context: RequestContext) -> OperationRow:
     """It is `downloading` until it has that image's bytes. Its status is the caller's to check."""
+    work.refuse_if_lun(row, "reimaging")
     image = usable_image(image_id, row.size_gb, context)
     work.refuse_while_migrated(row)
     work.refuse_while_copied(row)
@@ -136,6 +138,7 @@ def reimage(row: VolumeRow, image_id: str, context: RequestContext) -> Operation
 def delete(row: VolumeRow, context: RequestContext, *, cascade: bool = False, force: bool = False) -> None:
     """`cascade`: with its snapshots. `force`: whatever its status, and ending what is under way; but never from under
     a server."""
+    work.refuse_if_lun(row, "deletion", work.UNMANAGE_HINT)
     attached, kept = attachments.of_volume(row.id), snapshots.of_volume(row.id)
     if not force:
         work.require(row, "be deleted", *DELETABLE)
@@ -156,6 +159,12 @@ def delete(row: VolumeRow, context: RequestContext, *, cascade: bool = False, fo
         attachments.remove(one.id)
     if not any(one.kind == "volume.delete" for one in work.under_way(row.id)):
         work.begin("volume.delete", row, context, supersedes=True)
+
+
+def refuse_managed(lun: str) -> None:
+    """Raise Conflict if an iSCSI LUN is already a volume. The names of targets are case-insensitive."""
+    for row in VolumeRow.where("lower(lun) = ?", lun.lower()):
+        raise Conflict(f"The LUN {lun} is already managed as volume {row.id}.")
 
 
 def retain(row: VolumeRow) -> None:

@@ -17,6 +17,7 @@ from nova0.controller.volume.orders import on_the_wire
 from nova0.controller.volume.tables import NO_PROJECT, Stored, VolumeBackupRow, VolumeRow, VolumeSnapshotRow
 from nova0.trace import propagation
 
+UNMANAGE_HINT = "An administrator can release the LUN with `nova0 volume unmanage`, which keeps its data."
 MIGRATING = ("migrating", "completing")
 
 
@@ -104,6 +105,12 @@ def refuse_while_migrated(row: VolumeRow | VolumeSnapshotRow) -> None:
         raise BadRequest(
             f"Invalid volume: Volume {volume.id} must not be migrating. Retry when the migration has finished."
         )
+
+
+def refuse_if_lun(row: VolumeRow, feature: str, remedy: str = "Use the NAS for that.") -> None:
+    """Raise BadRequest if the volume is an iSCSI LUN, whose data only guests read and write."""
+    if row.lun:
+        raise BadRequest(f"Invalid volume: Volume {row.id} is an iSCSI LUN, which does not support {feature}. {remedy}")
 
 
 def refuse_if_read_only(row: VolumeRow) -> None:

@@ -20,6 +20,7 @@ from nova0.controller.db.operation_tables import UNDER_WAY, OperationRow
 from nova0.controller.errors import ApiError, NotFound
 from nova0.controller.servers import instances
 from nova0.controller.volume import work
+from nova0.controller.volume.scheduler import takeover
 from nova0.controller.volume.service import volume_actions
 from nova0.controller.volume.tables import VolumeRow
 from nova0.objects.states import VmState
@@ -171,8 +172,19 @@ class Drain(Workflow[DrainState]):
                 f"the volume is {volume.status}. If the database was restored, it may be the only copy of volume "
                 f"{_source_id(volume)}; otherwise run `openstack volume delete --force {id}`"
             )
-        self._start(volume_actions.migrate, id)
+        if volume.lun:
+            self.write(lambda: self._hand_over((self.state.label, str(volume.backend))))
+        else:
+            self._start(volume_actions.migrate, id)
         return None
+
+    def _hand_over(self, place: takeover.Place) -> None:
+        """In a transaction, assign the volumes of an iSCSI pool to another host that has the pool."""
+        liveness = self.context.liveness
+        successor = takeover.successors(liveness.is_alive, liveness.is_down, leaving=place[0]).get(place)
+        if successor is None or not liveness.is_alive(successor[0]):
+            raise Failed(f"no other reachable host has the iSCSI pool {place[1]}: add it to volume_backends on one")
+        takeover.hand_over({place: successor})
 
     def _start(self, action: Action, id: str) -> None:
         """Start an action. If this drain has tried it on that resource before, raise Failed with the reason."""

@@ -72,6 +72,14 @@ def remove_bitmaps(qemu_img: QemuImg, disk: Path) -> None:
         qemu_img.run(["bitmap", "--remove", "--", name, bitmap["name"]])
 
 
+def supports(qemu_img: str, driver: str) -> bool:
+    """Return whether the program `qemu_img` has a block driver, which may be in a separate package."""
+    try:
+        return driver in subprocess.run([qemu_img, "--help"], capture_output=True, text=True, timeout=20).stdout.split()
+    except (OSError, subprocess.TimeoutExpired):
+        return False
+
+
 class QemuImg(ExitStack):
     """Runs qemu-img as `owner`, on the files that were named to it."""
 

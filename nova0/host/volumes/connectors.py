@@ -7,6 +7,7 @@ import contextlib
 import hashlib
 import logging
 import os
+from collections import deque
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
@@ -23,17 +24,20 @@ from nova0.host.guests.locks import Locks
 from nova0.host.volumes import peer_sockets, storage_daemon
 from nova0.host.volumes.driver import Machine
 from nova0.host.volumes.encryption import unlocking
+from nova0.host.volumes.iscsi import login
 from nova0.host.volumes.relay import process as relay
 from nova0.host.volumes.storage_daemon import Command, StorageDaemon
 from nova0.objects.errors import NoSpace, VolumeError
 from nova0.objects.fields import Uuid
-from nova0.objects.volume import Connection, FakeTarget, NbdTarget, RbdTarget
+from nova0.objects.volume import Connection, FakeTarget, IscsiTarget, NbdTarget, RbdTarget
+from nova0.system import memfd
 from nova0.system.threads import let_others
 
 LOG = logging.getLogger(__name__)
 # Below state_path: for guests, and for us alone. Guests of nova0's own libvirtd see only a few folders, such as images.
 SOCKETS, FOLDER = "images/_nbd", "volume-connectors"
 MOST_SOCKET_PATH = 107
+MAX_REVOKED = 4096
 FOUND_ANSWERS_S = 2.0
 DRAIN_S = 10.0  # An outdated connector gets this long to finish its requests.
 
@@ -63,6 +67,7 @@ class Connectors:
         self._daemons: dict[str, StorageDaemon] = {}
         self.unreachable: set[str] = set()  # The attachments whose connector has no connection to the volume's host.
         self.outdated: set[str] = set()  # The volume has grown, so the next `connect` replaces these connectors.
+        self._revoked: deque[str] = deque(maxlen=MAX_REVOKED)  # A late answer must not connect these exports.
         self._reconnecting: dict[str, _socket.socket] = {}
         self._locks, self._used = Locks(), Event()
         self._watch = storage_daemon.Watch()
@@ -95,6 +100,8 @@ class Connectors:
 
         `multiattach` rules out a relay, whose replay could overwrite the newer writes of another guest."""
         with self._errors(attachment_id), self._locks.hold(attachment_id):
+            if connection.export.name in self._revoked:
+                raise VolumeError("this host's access to the volume has been revoked: try again")
             if isinstance(connection.target, FakeTarget):
                 self._pretended.add(attachment_id)
                 self.outdated.discard(attachment_id)
@@ -119,6 +126,11 @@ class Connectors:
             self._stop(attachment_id)
             relay.remove_files(self.socket(attachment_id))
 
+    def revoke(self, attachment_id: str, export_name: str) -> None:
+        """Stop a connector even if its guest is running, and refuse later connections with that export."""
+        self._revoked.append(export_name)
+        self.disconnect(attachment_id)
+
     def _stop(self, attachment_id: str) -> None:
         """Stop a connector. If its journal has unflushed writes, keep the files that its successor needs."""
         with self._errors(attachment_id), self._locks.hold(attachment_id):
@@ -128,6 +140,8 @@ class Connectors:
             if attachment_id in self._daemons:
                 if not relay.journal_path(socket).exists():
                     socket.unlink(missing_ok=True)
+                with contextlib.suppress(OSError):
+                    self._daemons[attachment_id].probe_peers()  # This makes the kernel discard its unsent writes.
                 self._daemons[attachment_id].stop(DRAIN_S if attachment_id in self.outdated else 0)
                 del self._daemons[attachment_id]
                 if not relay.has_unflushed_writes(socket):
@@ -214,6 +228,9 @@ class Connectors:
         export, target, owner = connection.export, connection.target, self._machine.owner
         volume = {"node-name": "volume", "read-only": export.read_only, "discard": "unmap"}
         served = {"type": "nbd", "id": digest, "name": "", "writable": not export.read_only}
+        if isinstance(target, IscsiTarget):
+            served["writethrough"] = True  # QEMU's reconnect would hide that a NAS has lost its cache.
+            memfd.forbid_core_dumps()
         with contextlib.ExitStack() as stack:
             listener = stack.enter_context(storage_daemon.listen_at(self.socket(attachment_id), owner))
             clear = stack.enter_context(unlocking.by(connection.key))
@@ -240,6 +257,11 @@ class Connectors:
         except VolumeError as error:
             where = (self._machine.host, attachment_id, connection.target, error.message)
             LOG.warning("%s: attachment %s: no connection to %s: %s", *where)
+            if isinstance(connection.target, IscsiTarget):
+                raise VolumeError(
+                    "the iSCSI login failed: ask an administrator to check the NAS, the pool's settings, and that this "
+                    "host has the package qemu-block-extra; this host's log has details"
+                ) from error
             raise VolumeError(
                 "the volume's host is unreachable: try again, or ask an administrator to check that it is "
                 "running and its volume_ports are open; this host's log has details"
@@ -262,6 +284,9 @@ class Connectors:
             }
             secret = {"qom-type": "secret", "id": "cephx", "data": target.key, "format": "base64"}
             return [("object-add", secret), ("blockdev-add", volume | rbd)]
+        if isinstance(target, IscsiTarget):
+            secret = {"qom-type": "secret", "id": login.SECRET_ID, "data": target.login.secret}
+            return [("object-add", secret), ("blockdev-add", volume | login.block_node(target))]
         assert isinstance(target, NbdTarget)
         nbd = {
             "driver": "nbd",

@@ -42,6 +42,8 @@ def check(pid: int, pidfd: int) -> bool:
             with contextlib.suppress(OSError):  # Only the client's end of a connection has a named peer.
                 is_connected |= bool(connection.getpeername())
             continue
+        # The kernel would otherwise deliver a dead process's writes later, perhaps after those of another host.
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, keepalive_s)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, MAX_PROBES)
         if connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) != keepalive_s:

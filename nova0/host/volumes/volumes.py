@@ -81,6 +81,7 @@ class Volumes:
         driver = self.drivers.get(volume.backend)
         with self._errors(volume):
             if driver and driver.shared:
+                self._record_lun(volume)
                 self._adopt(volume.id, volume.backend)
                 return bool(driver.size_of(volume.id))
             record = self.records.get(volume.id)
@@ -95,6 +96,9 @@ class Volumes:
         """Return a volume's exports. Raise VolumeError if its pool is unavailable."""
         with self._errors(volume):
             return self._driver(volume).exports(volume.id)
+
+    def lun_size(self, volume: Volume) -> int:
+        return self._driver(volume).lun_size(volume.lun or "")
 
     def pools(self) -> tuple[Pool, ...]:
         return tuple(self._pool(driver) for driver in self.drivers.values())
@@ -213,6 +217,8 @@ class Volumes:
             if len({export.name for export in exports}) < len(exports):
                 raise VolumeError("two exports have the same name")
             driver = self._driver(self._admit(volume).volume)
+            if doubt and exports and volume.lun:
+                raise StoreMismatch(f"{self.machine.host}: another guest may be using volume {volume.id}: {doubt}")
             if doubt and any(export not in exports for export in driver.exports(volume.id)):
                 raise StoreMismatch(
                     f"{self.machine.host}: refusing to close the exports of volume {volume.id}: {doubt}"
@@ -356,6 +362,7 @@ class Volumes:
     def _admit(self, volume: Volume, whole: bool = True) -> Record:
         """Its record, which has this generation on disk when it is returned."""
         if whole:
+            self._record_lun(volume)
             self._adopt(volume.id, volume.backend)
         with self.records.lock:
             record = self.records.get(volume.id)
@@ -373,6 +380,15 @@ class Volumes:
             if volume.backend in self.drivers:
                 self.drivers[volume.backend].admit(volume)
             return record
+
+    def _record_lun(self, volume: Volume) -> None:
+        """Record an iSCSI volume when the controller first names it, because no host creates such a volume."""
+        with self.records.lock:
+            if volume.lun and self.records.get(volume.id) is None:
+                driver = self._driver(volume)
+                self.records.note_pool(driver.backend, driver.entry)
+                self.records.put(Record(volume=volume, state="whole"))
+                driver.admit(volume)
 
     def _adopt(self, volume_id: str, backend: str) -> None:
         """Make a record of one that another host has made in a shared pool."""

@@ -33,8 +33,10 @@ _EXTENSIONS = {  # alias -> name, what it gives
     "os-vol-tenant-attr": ("VolumeTenantAttribute", "A volume's project."),
     "os-volume-actions": ("VolumeActions", "Actions on volumes."),
     "os-volume-encryption-metadata": ("VolumeEncryptionMetadata", "How a volume is encrypted."),
+    "os-volume-manage": ("VolumeManage", "Using an existing iSCSI LUN as a volume."),
     "os-volume-transfer": ("VolumeTransfer", "Transferring a volume to another project."),
     "os-volume-type-access": ("VolumeTypeAccess", "Private volume types."),
+    "os-volume-unmanage": ("VolumeUnmanage", "Releasing an iSCSI LUN."),
     "qos-specs": ("Qos_specs_manage", "I/O limits for volumes."),
     "scheduler-stats": ("Scheduler_stats", "Pools, with their capacity."),
 }

@@ -70,7 +70,7 @@ def _volume(request: Request, row: VolumeRow, type_name: str, attached: list[dic
     if request.at_least("3.13"):
         shown["group_id"] = None
     if request.at_least("3.21") and is_admin:
-        shown["provider_id"] = None
+        shown["provider_id"] = row.lun
     if request.at_least("3.48"):
         shown |= {"shared_targets": False, "service_uuid": None}
     if request.at_least("3.61") and is_admin:

@@ -8,7 +8,7 @@ from typing import Any, NoReturn
 from nova0.controller.api.request import Request
 from nova0.controller.api.volume import values, views
 from nova0.controller.api.volume.service import route
-from nova0.controller.errors import BadRequest, Unimplemented
+from nova0.controller.errors import BadRequest
 from nova0.controller.formats import validation as v
 from nova0.controller.volume import types
 from nova0.controller.volume.service import volume_actions as service
@@ -132,11 +132,6 @@ def complete_migration(request: Request, volume_id: str) -> NoReturn:
     raise BadRequest(
         f"Invalid volume: Volume {volume_id} is not waiting for the compute service. Migrations complete automatically."
     )
-
-
-@action(action="os-unmanage", needs="admin", also=(501,))
-def unmanage(request: Request, volume_id: str) -> NoReturn:
-    raise Unimplemented("nova0 does not support unmanaging volumes yet.")
 
 
 @action(action="os-extend_volume_completion", needs="admin", since="3.71")

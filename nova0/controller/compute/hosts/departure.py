@@ -172,7 +172,8 @@ def _lose_volumes(host: str) -> None:
         work.change(snapshot, status="error")
     for volume in VolumeRow.where("host = ?", host):
         work.change(volume, status="error", host=None, backend=None)
-        messages.record(volume, "keep volume", "The volume's host has left the cluster, and its data is lost.")
+        outcome = "the LUN must be managed again" if volume.lun else "its data is lost"
+        messages.record(volume, "keep volume", f"The volume's host has left the cluster, and {outcome}.")
 
 
 def _forget(host: str) -> None:

@@ -20,6 +20,8 @@ from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.hosts import deferred_calls
 from nova0.controller.image import catalogue
+from nova0.controller.volume import attachments
+from nova0.controller.volume.tables import VolumeRow
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import NoValidHost
 from nova0.objects.instance import Cdrom, storage_of
@@ -80,6 +82,13 @@ class Evacuate(Move[EvacuateState]):
             raise BadRequest(
                 f"Compute service of {row.host} is still in use and may be running the server. Power off that host, "
                 f"then run `nova0 fence {row.host}`."
+            )
+        if not _is_fenced(str(row.host)) and any(
+            VolumeRow.known("id", one.volume_id).lun for one in attachments.of_server(row.uuid)
+        ):
+            raise BadRequest(
+                f"Server {row.uuid} has an iSCSI volume, to which {row.host} may still send queued writes. Power off "
+                f"that host, then run `nova0 fence {row.host}`."
             )
         for part in row.spec.made_of:
             if not (links and part is image) and catalogue.ref(part.id) is None:

@@ -66,6 +66,7 @@ def _given(**values: Any) -> dict[str, Any]:
 def _root_to_overwrite(uuid: str) -> VolumeRow:
     """Asked again at the point of no return: volumes change while a rebuild prepares. Raises BadRequest."""
     volume = mappings.root_of(uuid)
+    work.refuse_if_lun(volume, "reimaging")
     work.require(volume, "be rebuilt", "in-use", "error")
     work.refuse_while_copied(volume)
     if volume.read_only or len(attachments.of_volume(volume.id)) > 1:

@@ -150,6 +150,8 @@ def _fit(attachment: VolumeAttachmentRow, new_volume_id: str, context: RequestCo
         new = volumes.get(new_volume_id, context)
     except NotFound as error:
         raise BadRequest(error.message) from None
+    for volume in (old, new):
+        work.refuse_if_lun(volume, "swapping", "Copy the data in the guest.")
     work.require(old, "be swapped", "in-use")
     work.require(new, "be swapped in", "available")
     work.refuse_while_copied(new)

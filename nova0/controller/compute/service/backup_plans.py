@@ -6,7 +6,7 @@ from nova0.controller.caller import Caller, service_call, transactional
 from nova0.controller.db.compute_tables import BackupPlanRow
 from nova0.controller.errors import BadRequest, Conflict, Forbidden, NotFound
 from nova0.controller.servers import instances
-from nova0.controller.volume import volumes
+from nova0.controller.volume import volumes, work
 
 MAX_PLANS = 100
 
@@ -29,6 +29,8 @@ def create(
         raise BadRequest("server_id: the server belongs to another project. Use a token scoped to that project.")
     if volume_id and volumes.get(volume_id, caller.context).project_id != caller.project_id:
         raise BadRequest("volume_id: the volume belongs to another project. Use a token scoped to that project.")
+    if volume_id:
+        work.refuse_if_lun(volumes.get(volume_id, caller.context), "backup plans")
     plans = of_project(caller)
     for plan in plans:
         if (plan.server_id, plan.tag, plan.volume_id, plan.period, plan.makes) == (

@@ -9,7 +9,7 @@ from nova0.controller.compute.operations.attach_volume import ATTACH
 from nova0.controller.compute.operations.detach_volume import DETACH
 from nova0.controller.errors import Conflict, Forbidden
 from nova0.controller.servers import instances, preconditions, server_actions
-from nova0.controller.volume import volumes
+from nova0.controller.volume import volumes, work
 from nova0.controller.volume.migration.swap_task import SWAP
 from nova0.controller.volume.servers import mappings
 from nova0.controller.volume.tables import VolumeAttachmentRow
@@ -58,6 +58,8 @@ def update(
     row = mappings.get(server.uuid, volumes.get(volume_id, caller.context).id)
     preconditions.check("update a volume of", preconditions.UPDATE, server, caller.context)
     precondition(row)
+    if delete_on_termination:
+        work.refuse_if_lun(volumes.get(volume_id, caller.context), "delete_on_termination", work.UNMANAGE_HINT)
     if delete_on_termination is not None:
         VolumeAttachmentRow.change({"id": row.id}, delete_on_termination=delete_on_termination)
     if swap_with:

@@ -43,6 +43,7 @@ def create(
     **columns: Any,
 ) -> VolumeBackupRow:
     """It is `creating`, and its source `backing-up`. `force`: also of a volume that is in use."""
+    work.refuse_if_lun(volume, "backups")
     source = snapshot or volume
     if snapshot and snapshot.volume_id != volume.id:
         raise BadRequest(f"Invalid volume: Snapshot {snapshot.id} does not belong to volume {volume.id}.")
@@ -131,6 +132,7 @@ def restore_new(
 
 def restore_over(row: VolumeBackupRow, volume: VolumeRow, context: RequestContext) -> None:
     work.require(row, "be restored", "available")
+    work.refuse_if_lun(volume, "restores", "Restore into a new volume.")
     work.require(volume, "be restored to", "available", "error_restoring")
     work.refuse_while_copied(volume)
     work.refuse_if_read_only(volume)

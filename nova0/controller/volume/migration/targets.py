@@ -38,6 +38,7 @@ def begin(
 ) -> None:
     """`to`: HOST[@POOL[#POOL]]; None: where the scheduler says, in its zone or those of its type. `type_id`: that which
     it has afterwards. `status`: that which it shows meanwhile. Raises BadRequest."""
+    work.refuse_if_lun(row, "migration", "Every host can reach it.")
     work.require(row, "migrate", "available", "in-use")
     work.refuse_while_copied(row)
     kept = snapshots.of_volume(row.id)

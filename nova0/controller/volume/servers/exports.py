@@ -19,6 +19,7 @@ from nova0.controller.hosts import deferred_calls, retry
 from nova0.controller.volume.encryption import keys, wrapping
 from nova0.controller.volume.migration import holds
 from nova0.controller.volume.orders import newer, on_the_wire
+from nova0.controller.volume.servers import lun_sessions
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportRow, VolumeRow
 from nova0.mesh.bus import Bus
 from nova0.mesh.errors import Busy, CallTimeout, MeshError, OutcomeUnknown, Unreachable
@@ -44,6 +45,8 @@ def connection(
     key = None if wrapped is None else wrapping.unwrap(state_dir, wrapped)
     try:
         exports, targets = _tell(store, bus, is_down, volume_id, TELL_TIMEOUT_S, retry.OPEN_EXPORTS)
+    except lun_sessions.StillConnected as error:
+        raise VolumeError(error.message) from error
     except MeshError as error:
         log.warning("%s can't reach volume %s: %s", host, volume_id, error.message)
         what = "is unreachable" if isinstance(error, Unreachable | CallTimeout) else "can't export it"
@@ -76,12 +79,18 @@ def _grant(host: str, uuid: str, attachment_id: str) -> tuple[str, str]:
         raise VolumeError(f"volume {attachment.volume_id} is being extended: start the server afterwards")
     table = VolumeExportRow
     withdraw((table.attachment_id == attachment_id) & table.host.not_in(list(hosts)))
-    export = table.get_or_none(attachment_id=attachment_id, host=host)
+    return attachment.volume_id, ensure(attachment, host)
+
+
+def ensure(attachment: VolumeAttachmentRow, host: str) -> str:
+    """Create the export of an attachment for a host if it is missing, and return its name."""
+    export = VolumeExportRow.get_or_none(attachment_id=attachment.id, host=host)
     if export is None:
-        name = secrets.token_hex(16)
-        export = table.create(name=name, volume_id=attachment.volume_id, attachment_id=attachment_id, host=host)
-        _changed(attachment.volume_id)
-    return attachment.volume_id, export.name
+        name, volume_id = secrets.token_hex(16), attachment.volume_id
+        export = VolumeExportRow.create(name=name, volume_id=volume_id, attachment_id=attachment.id, host=host)
+        lun_sessions.record(export)
+        _changed(volume_id)
+    return str(export.name)
 
 
 def _may_run(server: InstanceRow) -> set[str]:
@@ -149,7 +158,7 @@ def deliver(store: Store, bus: Bus, is_down: IsDown, volume_ids: Iterable[str]) 
             if isinstance(error, Unreachable | CallTimeout):
                 volume = store.read(partial(VolumeRow.one, "id", volume_id))
                 silent.add(volume.host or "" if volume else "")
-            else:
+            elif not isinstance(error, lun_sessions.StillConnected):  # That is a health issue.
                 log.warning("closing the exports of volume %s failed and will be retried: %s", volume_id, error.message)
     return left
 
@@ -163,6 +172,8 @@ def _tell(
         attempts += 1
         row, exports = store.read(partial(_wanted, volume_id))
         target = None
+        if row is not None and row.lun:
+            lun_sessions.end_withdrawn(store, bus, is_down, row, timeout_s)
         if row is not None and row.host:
             if is_down(row.host):
                 raise Unreachable(f"{row.host} is down")

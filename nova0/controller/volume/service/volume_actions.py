@@ -25,6 +25,7 @@ _OF_ITS_IMAGE = ("image_id", "image_name", "signature_verified", "os_glance", "i
 @transactional
 def extend(caller: Caller, volume_id: str, size_gb: int, *, allow_in_use: bool = True) -> None:
     row = volumes.get(volume_id, caller.context)
+    work.refuse_if_lun(row, "extension", "Enlarge it on the NAS, and then unmanage and manage it.")
     work.require(row, "extend", "available", *(["in-use"] if allow_in_use else []))
     if size_gb <= row.size_gb:
         raise BadRequest(
@@ -95,6 +96,7 @@ def upload(
 ) -> tuple[VolumeRow, ImageRow]:
     """Start to copy the volume into a new image. `force` allows it while the volume is in use."""
     row = volumes.get(volume_id, caller.context)
+    work.refuse_if_lun(row, "uploads to images")
     work.require(row, "upload", "available", *(["in-use"] if force else []))
     if row.key_id:
         raise BadRequest(
@@ -130,6 +132,7 @@ def _queued_image(
 @transactional
 def retype(caller: Caller, volume_id: str, new_type: str, *, may_migrate: bool = False) -> None:
     row = volumes.get(volume_id, caller.context)
+    work.refuse_if_lun(row, "retyping", "Unmanage it, and manage it with the new type.")
     work.require(row, "retype", "available", "in-use")
     wanted = types.find(new_type, caller.context)
     if wanted.id == row.type_id:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import contextlib
 import logging
 import os
-import subprocess
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -19,6 +18,7 @@ import gevent
 import msgspec
 
 from nova0.drivers.findings import OK, WARNING, Finding, Look
+from nova0.host.disk import copies
 from nova0.host.guests.locks import Locks
 from nova0.host.volumes import storage_daemon
 from nova0.host.volumes.driver import GIB, Check, Image, Machine, VolumeDriver
@@ -56,7 +56,7 @@ class RbdVolumeDriver(VolumeDriver):
     @classmethod
     def findings(cls, argument: str, look: Look) -> list[Finding]:
         found = [one for one in look.programs(PROGRAMS, "volumes in Ceph", WARNING) if one.level != OK]
-        if (qemu_img := look.program("qemu-img")) and not _has_rbd(qemu_img):
+        if (qemu_img := look.program("qemu-img")) and not copies.supports(qemu_img, "rbd"):
             remedy = install_hint("qemu-block-extra", look.root)
             found.append(Finding("volumes", WARNING, "QEMU can't reach Ceph", remedy))
         try:
@@ -226,10 +226,3 @@ class RbdVolumeDriver(VolumeDriver):
                 yield converter
         except DriverError as error:
             raise VolumeError(error.message) from error
-
-
-def _has_rbd(qemu_img: str) -> bool:
-    try:
-        return "rbd" in subprocess.run([qemu_img, "--help"], capture_output=True, text=True, timeout=20).stdout.split()
-    except (OSError, subprocess.TimeoutExpired):
-        return False

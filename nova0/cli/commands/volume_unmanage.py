@@ -1,0 +1,27 @@
+"""Remove a detached iSCSI volume from the cloud, and keep its data on the NAS.
+
+This command requires the admin role.
+
+Example:
+    $ nova0 volume unmanage media
+    media is no longer a volume; its data remains on the NAS
+"""
+
+import argparse
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("volume", metavar="VOLUME", help="name or ID of a volume in any project")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.operations import moving
+    from nova0.cli.volumes import volumes
+
+    cloud = moving.administrator(args)
+    id = volumes.find(cloud, args.volume, all_tenants="true")["id"]
+    answer = cloud.ask("POST", volumes.SERVICE, f"/volumes/{id}/action", json={"os-unmanage": None})
+    volumes.outcome(cloud, args, answer, id, all_tenants="true")
+    return volumes.tell(args, {"unmanaged": id}, f"{args.volume} is no longer a volume; its data remains on the NAS")

@@ -1,0 +1,1 @@
+"""The driver `iscsi`, whose volumes are existing LUNs of a NAS."""
