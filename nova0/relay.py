@@ -8,6 +8,7 @@ from __future__ import annotations
 import socket
 from collections.abc import Callable
 from contextlib import suppress
+from io import BufferedIOBase
 from typing import Protocol
 
 import gevent
@@ -123,3 +124,15 @@ class SocketEnd:
 
     def close(self, error: BaseException | None = None) -> None:
         self._socket.close()
+
+
+class BufferedEnd:
+    """Wraps an end that was already read from. It returns `head` first, and then reads through `reader`."""
+
+    def __init__(self, end: End, reader: BufferedIOBase, head: bytes = b"") -> None:
+        self.send, self.end, self.close = end.send, end.end, end.close
+        self._reader, self._head = reader, head
+
+    def recv(self) -> bytes:
+        head, self._head = self._head, b""
+        return head or self._reader.read1(PIECE)

@@ -17,7 +17,7 @@ from nova0.mesh.bus import Bus
 from nova0.mesh.errors import Busy, MeshError, StreamBroken
 from nova0.mesh.surface import CONTROLLER
 from nova0.objects.instance import Instance
-from nova0.relay import PIECE, SocketEnd, relay
+from nova0.relay import BufferedEnd, SocketEnd, relay
 from nova0.rpcapi.conductor import ConductorAPI
 
 LOG = logging.getLogger(__name__)
@@ -64,7 +64,7 @@ class Profiles:
                 ticket = self._bus.stub(ConductorAPI).open_aws_request(instance.uuid)
                 stream = self._bus.open_stream(ticket, roles=(CONTROLLER,))
                 connection.settimeout(None)
-                relay(_Guest(connection, head, rest), stream, IDLE_S)
+                relay(BufferedEnd(SocketEnd(connection, "the guest", StreamBroken), rest, head), stream, IDLE_S)
         except (MeshError, OSError) as error:
             LOG.debug("an AWS request of %s failed: %s", instance.uuid, error)
             if stream is None:
@@ -79,18 +79,6 @@ class Profiles:
             yield
         finally:
             slots.release()
-
-
-class _Guest(SocketEnd):
-    """A guest's connection, including the bytes that the HTTP server has already read from it."""
-
-    def __init__(self, connection: socket.socket, head: bytes, rest: BufferedReader) -> None:
-        super().__init__(connection, "the guest", StreamBroken)
-        self._head, self._rest = head, rest
-
-    def recv(self) -> bytes:
-        head, self._head = self._head, b""
-        return head or self._rest.read1(PIECE)
 
 
 def _timestamp(seconds: float) -> str:

@@ -20,7 +20,7 @@ from nova0.mesh.node import Node
 from nova0.mesh.streams.stream import Stream
 from nova0.mesh.surface import CONTROLLER
 from nova0.processes import api_ports
-from nova0.relay import PIECE, SocketEnd, relay
+from nova0.relay import PIECE, BufferedEnd, SocketEnd, relay
 from nova0.rpcapi.replication import LeaderAPI
 
 LEADER_TIMEOUT_S = 10.0  # A request waits this long for a controller to take over.
@@ -144,9 +144,9 @@ class _Exchange:
         """Relay a WebSocket connection. Both readers may already contain data."""
         self._abandon.kill()
         socket.settimeout(None)
-        client = _BufferedEnd(SocketEnd(socket, "the client", StreamBroken), rfile)
+        client = BufferedEnd(SocketEnd(socket, "the client", StreamBroken), rfile)
         with suppress(MeshError, OSError):
-            relay(client, _BufferedEnd(self._stream, self._reader))
+            relay(client, BufferedEnd(self._stream, self._reader))
 
 
 class _StreamReader(io.RawIOBase):
@@ -164,16 +164,6 @@ class _StreamReader(io.RawIOBase):
         count = min(len(buffer), len(self._left))
         buffer[:count], self._left = self._left[:count], self._left[count:]
         return count
-
-
-class _BufferedEnd:
-    """An end of a relay that reads through a buffered reader."""
-
-    def __init__(self, end: Stream | SocketEnd, reader: Any) -> None:
-        self.send, self.end, self.close, self._reader = end.send, end.end, end.close, reader
-
-    def recv(self) -> bytes:
-        return bytes(self._reader.read1(PIECE))
 
 
 def _refuse(environ: dict[str, Any], start_response: Callable[..., Any], status: str, message: str) -> list[bytes]:
