@@ -40,6 +40,7 @@ def test_an_ipv6_portal_needs_no_port_and_no_chap(path):
         ("portal = nas\nsecret = hid#den", "both user and secret"),
         (CLEAN + "hid#den", "line 4"),
         (CLEAN + "secret = hid#den", "line 4"),
+        (CLEAN.strip() + " # old", "line 3 .* comment"),
         (CLEAN + "initiator = lab", "initiator in"),
         (CLEAN + "# \xe9", "UTF-8"),
         pytest.param(CLEAN.strip() + "x" * 255, "secret in", id="long"),

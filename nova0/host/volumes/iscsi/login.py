@@ -31,7 +31,10 @@ def read(path: str) -> IscsiLogin:
             key, equals, value = map(str.strip, line.partition("="))
             if not equals or (key := key.lower()) not in _FORMS or key in values:
                 raise VolumeError(f"line {number} of {path} is invalid: set each of {', '.join(_FORMS)} at most once")
-            values[key] = value[1:-1] if re.fullmatch(r"""(["']).*\1""", value) else value
+            quoted = re.fullmatch(r"""(["'])(.*)\1""", value)
+            if not quoted and re.search(r"\s[#;]", value):
+                raise VolumeError(f"line {number} of {path} ends with a comment: remove it, or quote the value")
+            values[key] = quoted[2] if quoted else value
     if not re.search(r":\d+\Z", portal := values.get("portal", "")):
         values["portal"] = f"{portal}:{DEFAULT_PORT}"
     if bool(values.get("user")) != bool(values.get("secret")):
