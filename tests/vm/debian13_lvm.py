@@ -108,7 +108,7 @@ def test_a_new_volume_shows_no_deleted_data(lab):
     with pytest.raises(VolumeError, match="lvchange --zero y"):
         lab.create()
     lab.restart()
-    assert "lvchange --zero y" in trouble(lab)
+    wait_until(lambda: "lvchange --zero y" in trouble(lab))
 
 
 @small
@@ -131,7 +131,7 @@ def test_a_pool_whose_metadata_is_nearly_full_refuses_volumes(lab):
     lab.create()
     device = f"{GROUP.replace('-', '--')}-thin-tpool"
     # Each thin device takes one of the 1024 blocks of the metadata.
-    run("sh", "-ec", f"for id in $(seq 1000 1670); do dmsetup message {device} 0 create_thin $id; done")
+    run("sh", "-ec", f"for id in $(seq 1000 1670); do dmsetup message {device} 0 create_thin $id; done", timeout_s=900)
     with pytest.raises(NoSpace, match=r"metadata .* full: run `lvextend --poolmetadatasize"):
         lab.create()
     assert "metadata" in LvmVolumeDriver.findings(POOL, Look(lab.directory))[0].found

@@ -140,6 +140,7 @@ def _parse(row: dict[str, str]) -> LogicalVolume | None:
 
 def _report(subject: str, fields: str) -> list[dict[str, str]]:
     settings = '--config=report{compact_output=0 binary_values_as_numeric=0 list_item_separator=","}'
+    settings += " log{report_command_log=0}"  # Recent versions would put errors into the JSON.
     output = _lvm("lvs", settings, "--reportformat=json", "--units=b", "--nosuffix", f"--options={fields}", subject)
     try:
         return list(json.loads(output)["report"][0]["lv"])
