@@ -19,6 +19,7 @@ from nova0.controller.image import catalogue as images
 from nova0.controller.image.stores.base import ImageStoreFailed
 from nova0.controller.volume import work
 from nova0.controller.volume.tables import VolumeRow
+from nova0.controller.workflows.cache_images import CacheImages
 from nova0.mesh.errors import NotAllowed
 from nova0.mesh.streams.contents import Contents
 from nova0.mesh.streams.files import Files
@@ -35,7 +36,7 @@ FAILED_S = 5.0  # a fetch that failed is the answer for so long, so that each ho
 
 
 class ImagesAgent(ImagesAPI):
-    """A host reads only images that servers or volumes placed on it are made of, or are about to be."""
+    """A host can read only the images of its servers and volumes, and those that an administrator caches on it."""
 
     def __init__(self, controller: Controller) -> None:
         self.controller, self.store = controller, controller.store
@@ -121,6 +122,8 @@ class ImagesAgent(ImagesAPI):
             if here.where(InstanceRow.image_id == image_id).exists():
                 return True
             if any(VolumeRow.known("id", volume_id).host == host for volume_id in work.using_image(image_id)):
+                return True
+            if CacheImages.allows(host, image_id):
                 return True
             claimed = ClaimRow.select(ClaimRow.instance_uuid).where(ClaimRow.host == host)
             coming = OperationRow.select().where(OperationRow.state == "running", OperationRow.subject.in_(claimed))

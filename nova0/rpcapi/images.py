@@ -12,7 +12,7 @@ PIECE = 1024 * 1024  # bytes `read` gives at most
 
 class ImagesAPI(Surface):
     """The images agent of a controller. All calls raise NotAllowed for an image that no server on the calling host is
-    made of."""
+    made of, unless an administrator caches the image on that host."""
 
     topic = "images"
     served_by = CONTROLLER

@@ -15,13 +15,16 @@ from nova0.controller.conductor.workflow import SUBJECT_KIND, Workflow
 from nova0.controller.db.identity_tables import ProjectRow, UserRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import BadRequest, Conflict, NotFound
+from nova0.controller.hosts import aggregates
 from nova0.controller.identity import attributes, class_list
 from nova0.controller.identity.class_list import CLASS, Student
 from nova0.controller.identity.credentials import Vault
 from nova0.controller.identity.rows import get_row
+from nova0.controller.image import catalogue
 from nova0.controller.servers import instances
 from nova0.controller.volume.scheduler import pools
 from nova0.controller.volume.type_tables import VolumeServiceRow
+from nova0.controller.workflows.cache_images import CacheImages, CacheState
 from nova0.controller.workflows.copy_server import CopyServer
 from nova0.controller.workflows.create_class import ClassState, CreateClass, find_account
 from nova0.controller.workflows.drain import Drain, DrainState
@@ -69,6 +72,30 @@ def drain(caller: Caller, host: str, *, restart: bool = False) -> OperationRow:
         if Drain.state_of(running).restart == restart and not running.cancel:
             return running
     return Drain.record(caller.context, f"host:{host}", DrainState(label=host, restart=restart))
+
+
+@service_call("compute POST /os-aggregates/{id}/images", needs="admin", resource="aggregate")
+@transactional
+def cache_images(caller: Caller, aggregate_id: str, image_ids: list[str]) -> OperationRow:
+    """Start to download active images to the hosts that are now in the aggregate."""
+    aggregate = aggregates.get(aggregate_id)
+    if len(set(image_ids)) < len(image_ids):
+        raise BadRequest("Duplicate images in request.")
+    readable_ids = []
+    for image_id in image_ids:
+        if (image := catalogue.ref(image_id)) is None:
+            raise BadRequest(f"Image {image_id} could not be found or is not active. Nothing was cached.")
+        readable_ids += [part.id for part in image.parts()]
+    hosts = sorted(aggregate.hosts)
+    state = CacheState(
+        label=aggregate.name,
+        stage="downloading",
+        total=len(hosts),
+        hosts=hosts,
+        image_ids=image_ids,
+        readable_ids=readable_ids,
+    )
+    return CacheImages.record(caller.context, f"aggregate:{aggregate.uuid}", state)
 
 
 @service_call("compute POST /operations/copy-server", needs="member", resource="server")

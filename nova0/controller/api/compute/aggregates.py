@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, NoReturn
+from typing import Any
 
 from msgspec import UNSET
 
@@ -12,9 +12,10 @@ from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.compute.service import aggregates as service
 from nova0.controller.db.compute_tables import AggregateRow
-from nova0.controller.errors import BadRequest, Unimplemented
+from nova0.controller.errors import BadRequest
 from nova0.controller.formats import validation as v
 from nova0.controller.hosts import zones
+from nova0.controller.workflows import service as workflows
 
 PATH = "/os-aggregates/<aggregate_id>"
 _ZONE = {**v.TITLE, "type": ["string", "null"]}
@@ -22,6 +23,8 @@ _FIELDS: dict[str, Any] = {"name": v.TITLE, "availability_zone": _ZONE}
 _HOST = v.obj({"host": v.NAME}, ["host"])
 _VALUES = v.mapping({**v.TEXT, "type": ["string", "null"]}, KEY) | {"properties": {zones.KEY: _ZONE}}
 _METADATA = v.obj({"metadata": _VALUES}, ["metadata"])
+MAX_CACHED_IMAGES = 100
+_IMAGES = {"type": "array", "minItems": 1, "maxItems": MAX_CACHED_IMAGES, "items": v.obj({"id": v.UUID}, ["id"])}
 
 
 @route("GET", "/os-aggregates", needs="admin", returns={"aggregates": [dict]})
@@ -79,10 +82,9 @@ def set_metadata(request: Request, aggregate_id: str) -> dict[str, Any]:
     return {"aggregate": _view(request, service.set_metadata(request, aggregate_id, request.body["metadata"]))}
 
 
-@route("POST", PATH + "/images", needs="admin", since="2.81", also=(501,))
-def cache_images(request: Request, aggregate_id: str) -> NoReturn:
-    service.get(request, aggregate_id)
-    raise Unimplemented("nova0 does not support image pre-caching yet.")
+@route("POST", PATH + "/images", needs="admin", since="2.81", success=202, body=v.obj({"cache": _IMAGES}, ["cache"]))
+def cache_images(request: Request, aggregate_id: str) -> None:
+    workflows.cache_images(request, aggregate_id, [image["id"] for image in request.body["cache"]])
 
 
 def _bare(body: dict[str, Any], field: str) -> Any:
