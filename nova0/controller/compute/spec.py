@@ -23,6 +23,7 @@ SPEC = ServiceSpec(
                 Mount(
                     "/v2.1",
                     ("api.compute", "api.versions.compute:CURRENT"),
+                    dispatcher="api.compute.service:ComputeService",
                     microversions="api.microversion",
                     project_in_path=True,
                     is_stateless=True,
@@ -30,6 +31,7 @@ SPEC = ServiceSpec(
                 Mount(
                     "/v2",
                     ("api.compute", "api.versions.compute:LEGACY"),
+                    dispatcher="api.compute.service:ComputeService",
                     is_legacy=True,
                     project_in_path=True,
                     is_stateless=True,

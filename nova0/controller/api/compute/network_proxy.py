@@ -78,6 +78,7 @@ def project_show(request: Request, network_id: str) -> dict[str, Any]:
 
 
 @route("POST", "/os-networks", needs="member", also=(410,))
+@route("POST", "/os-networks/add", needs="member", also=(410,))
 @route("DELETE", "/os-networks/<network_id>", needs="member", also=(410,))
 @route("POST", "/os-networks/<network_id>/action", needs="member", also=(410,))
 @route("POST", "/os-tenant-networks", needs="member", also=(410,))
