@@ -77,7 +77,9 @@ config.declare(
         cfg.IntOpt(
             "max_gigabytes", default=10000, min=1, help="Maximum GB of volumes per host, for the simple policy."
         ),
-        cfg.IntOpt("max_networks", default=1000, min=1, help="Maximum networks per host, for the simple policy."),
+        cfg.IntOpt(
+            "max_networks", default=1000, min=1, help="Has no effect, because networks are not assigned to hosts."
+        ),
         cfg.ListOpt(
             "enabled_filters",
             default=[
@@ -125,7 +127,7 @@ config.declare(
         ),
         _multiplier("image_props", 0.0, "Weight of servers on a host whose images have the same properties."),
         _multiplier("build_failure", 1_000_000.0, "Penalty for hosts with recent build failures."),
-        _multiplier("cross_cell_move", 1_000_000.0, "Preference for a server's current cell when it migrates."),
+        _multiplier("cross_cell_move", 1_000_000.0, "Has no effect, because a migration never leaves its cell."),
         _multiplier("soft_affinity", 1000.0, "Weight of the soft-affinity group policy.", min=0),
         _multiplier("soft_anti_affinity", 1000.0, "Weight of the soft-anti-affinity group policy.", min=0),
         cfg.ListOpt(
