@@ -50,6 +50,7 @@ def run(name: str) -> int:
         with ExitStack() as locks:
             for one in makers:
                 locks.enter_context(only_one(one))
+            logger.info("starting the %s process of nova0 %s", name, __version__)
             started = {}
             for one, make in makers.items():
                 started[one] = make()
