@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+import os
 from types import SimpleNamespace
 
 import pytest
 
 from nova0.host.compute.removal import Removal
+from nova0.host.disk.ownership import Owner
 from nova0.host.network import linux
 from nova0.host.virt.fake import FakeDriver
 from nova0.mesh.trust.identity import create_cluster
@@ -36,6 +38,7 @@ def host(tmp_path, option, monkeypatch):
             return ["bridge n0br1"]
 
     monkeypatch.setattr(linux, "LinuxNetworkDriver", NetworkDriver)
+    monkeypatch.setattr(FakeDriver, "owner", lambda self: Owner(os.getuid(), os.getgid()))  # Root is only simulated.
     monkeypatch.setattr("os.geteuid", lambda: 0)
     cache = tmp_path / "cache"
     cache.mkdir()
