@@ -139,6 +139,9 @@ def reconcile(host: str, guests: list[GuestInfo]) -> list[UnassignedGuest]:
             else:
                 unassigned.append(_unassigned(row))
             continue
+        if row.deleted_at is not None and not server_actions.unfinished(row.uuid):  # Only a manual edit causes this.
+            message = "server %s is marked as deleted but is still assigned to %s: keeping its guest and its disks"
+            _log(logging.WARNING, message, row.uuid, host)
         if row.generation < guest.generation <= HIGHEST_ADOPTED and not _busy(guest.uuid):
             _catch_up(row, guest)
         power_reported(row, guest.power_state, guest.reason, guest.by_person)
