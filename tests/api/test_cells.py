@@ -38,7 +38,7 @@ def make_volume(demo, region, **more):
     return id
 
 
-@pytest.mark.covers("S013", "S100", "S165", "S210", "S328", "S329", "S331", "S334")
+@pytest.mark.covers("S013", "S100", "S165", "S210", "S328", "S329", "S331", "S334", "S214")
 @pytest.mark.postgresql
 def test_a_server_runs_in_exactly_one_site_and_the_parent_lists_all(tree):
     zones = ok(tree.top.demo.get("/v2.1/os-availability-zone"))["availabilityZoneInfo"]
@@ -123,6 +123,7 @@ def test_the_key_and_the_user_data_reach_the_guest(tree):
     assert (instance.keypair.public_key, base64.b64decode(instance.user_data)) == (text, b"hello")
 
 
+@pytest.mark.covers("S088")
 def test_resize_and_rebuild_copy_what_they_need_and_the_quota_counts_all_cells(tree):
     user, admin = tree.top.new_user("ann", "small", "member"), tree.top.admin
     ok(admin.put(f"/v2.1/os-quota-sets/{user.project_id}", {"quota_set": {"instances": 2, "ram": 200}}))
@@ -133,6 +134,7 @@ def test_resize_and_rebuild_copy_what_they_need_and_the_quota_counts_all_cells(t
     assert tree.wait(first, "VERIFY_RESIZE", user)["flavor"]["original_name"] == "m1.micro"
     ok(tree.act(first, "confirmResize", None, user), 204)
     tree.wait(first, "ACTIVE", user)
+    assert tree.sites_of(first) == ["shop"]
     assert ok(user.get("/v2.1/limits"))["limits"]["absolute"]["totalRAMUsed"] == 192
     image_id = tree.add_image()
     ok(tree.act(first, "rebuild", {"imageRef": image_id}, user), 202)

@@ -36,7 +36,7 @@ def test_shown_and_listed_servers_fit_the_schema_of_their_version(cloud, compute
     check("servers", "delete_server", version, cloud.demo.delete(f"/v2.1/servers/{uuid}", version=version))
 
 
-@pytest.mark.covers("S374", "S375", "S399", "S001", "S203", "S281", "S365", "S367", "S397")
+@pytest.mark.covers("S374", "S375", "S399", "S001", "S203", "S281", "S365", "S367", "S397", "S207")
 @pytest.mark.parametrize("version", ["2.1", HIGHEST])
 @pytest.mark.quick
 def test_create_answers_at_once_with_id_password_and_location(cloud, compute, version, monkeypatch):

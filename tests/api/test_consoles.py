@@ -77,7 +77,7 @@ def status(url, **how):
     return 101
 
 
-@pytest.mark.covers("S008", "S017", "S313", "S314", "S323", "S327")
+@pytest.mark.covers("S008", "S017", "S313", "S314", "S323", "S327", "S099", "S322")
 def test_the_address_of_a_screen_leads_to_its_picture(cloud, compute, server, stack):
     old = compute.act(server, "os-getVNCConsole", {"type": "novnc"}, version="2.5").json()["console"]
     assert old["type"] == "novnc"
@@ -124,7 +124,7 @@ def test_all_viewers_of_a_serial_console_see_what_one_types(cloud, compute, serv
     assert second.read(6) == "zwölf".encode()
 
 
-@pytest.mark.covers("S009", "S010", "S320", "S326")
+@pytest.mark.covers("S009", "S010", "S320", "S326", "S169", "S322")
 def test_other_types_are_refused_as_by_a_nova_without_them(cloud, server):
     for wanted, protocol in (("xvpvnc", "vnc"), ("spice-html5", "spice"), ("rdp-html5", "rdp"), ("webmks", "mks")):
         answer = ask(cloud.demo, server, wanted, protocol, "2.8")
@@ -308,7 +308,7 @@ def test_a_hundred_sessions_are_shared_fairly_and_leave_nothing(cloud, compute, 
     assert [status(mine[1]), status(other)] == [429, 101]
 
 
-@pytest.mark.covers("S325")
+@pytest.mark.covers("S325", "S321")
 def test_through_an_api_worker_and_tls(cloud, compute, server, stack, tmp_path):
     config.load([])
     files, listener, folder = tls.ensure(tmp_path, ["127.0.0.1"]), listen("127.0.0.1", 0), cloud.services.state_dir

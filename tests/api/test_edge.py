@@ -63,7 +63,7 @@ def test_wrong_verb_is_405_and_unknown_path_404_in_the_services_words(cloud):
     assert cloud.nobody.get("/nowhere").status_code == 404
 
 
-@pytest.mark.covers("S360")
+@pytest.mark.covers("S360", "S230")
 def test_xml_is_415_and_malformed_json_400(cloud):
     path = "/identity/v3/auth/tokens"
     answer = cloud.nobody("POST", path, data="<auth/>", headers={"Content-Type": "application/xml"})

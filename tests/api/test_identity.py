@@ -425,7 +425,7 @@ def test_openstack_client_token_and_catalog(clients, cloud):
     assert {"nova", "glance", "neutron", "keystone"} <= set(names)
 
 
-@pytest.mark.covers("S036")
+@pytest.mark.covers("S036", "S226")
 def test_openstack_client_manages_projects_and_users(clients, cloud):
     clients = type(clients)(clients.bin_dir, client_env(cloud, "admin", "admin"))
     project = json.loads(clients.openstack("project", "create", "osc-p", "-f", "json"))

@@ -108,6 +108,7 @@ def test_a_host_runs_and_carries_all_that_routers_join_with_its_guests(cloud, la
     assert view.revision > carried[id].revision
 
 
+@pytest.mark.covers("S116")
 def test_candidates_spread_and_follow_the_hosts(cloud, lab):
     outside, (inside, subnet) = make_external(cloud.admin, "203.0.113.0/25"), make_inside(cloud.demo, "10.2.0.0/24")
     for name in "abcd":

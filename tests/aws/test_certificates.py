@@ -14,7 +14,7 @@ def verify(folder, name):
 
 
 @pytest.mark.postgresql
-@pytest.mark.covers("S011", "S101")
+@pytest.mark.covers("S011", "S101", "S228")
 def test_openssl_accepts_a_certificate_until_it_is_revoked(cloud, account, tmp_path):
     nova0 = cloud.machine
     serial = nova0.json("cert", "issue", str(tmp_path / "first"))["serial"]

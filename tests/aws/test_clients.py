@@ -36,6 +36,7 @@ def shell(cloud, account, tmp_path):
     return run
 
 
+@pytest.mark.covers("S225")
 def test_aws_cli(shell):
     script = """
         ID=$(aws ec2 run-instances --image-id $IMAGE --query 'Instances[0].InstanceId' --output text)

@@ -28,7 +28,7 @@ def tagged(kind, **tags):
 
 
 @pytest.mark.postgresql
-@pytest.mark.covers("S038", "S077", "S365")
+@pytest.mark.covers("S038", "S077", "S365", "S222", "S224")
 def test_a_vpc_with_an_instance_is_built_and_removed(account):
     ec2 = account.ec2
     vpc = ec2.create_vpc(CidrBlock="10.9.0.0/16")["Vpc"]["VpcId"]
@@ -86,7 +86,7 @@ def test_a_vpc_with_an_instance_is_built_and_removed(account):
     assert account.openstack.get("network", "/routers")["routers"] == []
 
 
-@pytest.mark.covers("S182")
+@pytest.mark.covers("S182", "S365")
 def test_both_apis_see_the_same_resources(account):
     id = account.run(TagSpecifications=tagged("instance", Name="web"))["InstanceId"]
     account.wait(id, "running")
@@ -193,6 +193,7 @@ def test_bad_requests_get_the_codes_of_aws(cloud, account):
     assert (unsigned.status_code, "MissingAuthenticationToken" in unsigned.text) == (403, True)
 
 
+@pytest.mark.covers("S222")
 def test_signature_version_2(cloud, account):
     request = AWSRequest("GET", f"{cloud.url}/services/Cloud", params={"Action": "DescribeRegions"})
     botocore.auth.SigV2Auth(Credentials(account.access_key, account.secret_key)).add_auth(request)
@@ -247,7 +248,7 @@ def test_the_older_of_two_images_with_one_hash_keeps_the_short_id(account):
         assert [image["Name"] for image in account.ec2.describe_images(ImageIds=[id])["Images"]] == [name]
 
 
-@pytest.mark.covers("S051")
+@pytest.mark.covers("S051", "S229")
 def test_the_apis_can_have_their_usual_ports(tmp_path):
     assert (api_ports.CUSTOMARY["ec2"], api_ports.CUSTOMARY["s3"]) == (8773, 3333)
     ec2_port, s3_port = free_port(), free_port()

@@ -31,7 +31,7 @@ def read(account, bucket, key, **more):
 
 
 @pytest.mark.postgresql
-@pytest.mark.covers("S012", "S038")
+@pytest.mark.covers("S012", "S038", "S104", "S229")
 def test_objects_are_stored_listed_copied_and_deleted(account):
     s3, bucket = account.s3, account.bucket()
     keys = sorted(["a/1", "a/2", "B", "../../etc/passwd", "é +&<>%2F"], key=str.encode)

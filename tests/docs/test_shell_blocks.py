@@ -48,6 +48,7 @@ def machines(box, page, tmp_path):  # noqa: F811
     return made
 
 
+@pytest.mark.covers("S402")
 @pytest.mark.parametrize("page", sample([*TUTORIALS, *filter(runnable_blocks, GUIDES)], gate=INTRODUCTION))
 def test_the_commands_of_a_page_succeed(machines, page, tmp_path):
     if page in GUIDES:  # The guides assume a server named web and a second host.

@@ -270,7 +270,7 @@ def test_the_controller_knows_how_far_its_workers_brought_the_store(cloud):
 
 
 @pytest.mark.once
-@pytest.mark.covers("S053")
+@pytest.mark.covers("S053", "S041")
 @pytest.mark.full
 def test_four_are_four_one_that_hangs_is_replaced_and_none_outlives_its_controller(tmp_path, request):
     cloud = Cloud(tmp_path, hosts=0)

@@ -82,7 +82,7 @@ def wait_for_volume(cloud, id, status):
     wait_until(lambda: cloud.get("block-storage", f"/volumes/{id}")["volume"]["status"] == status, status)
 
 
-@pytest.mark.covers("S025")
+@pytest.mark.covers("S025", "S214")
 def test_every_controller_answers_and_the_cloud_survives_its_leader(lab):
     first, cloud = lab.first, lab.first.cloud()
     keys, early_token = first.json("aws", "env"), first.run("token").stdout

@@ -16,7 +16,7 @@ from tests.waiting import wait_until
 BOOTS = int(os.environ.get("NOVA0_KILL_BOOTS", "200"))
 
 
-@pytest.mark.covers("S030", "S166")
+@pytest.mark.covers("S030", "S166", "S191")
 @pytest.mark.full
 def test_boots_survive_a_controller_killed_at_random(tmp_path):
     seed = int(os.environ.get("NOVA0_SEED", random.randrange(10**6)))

@@ -91,6 +91,7 @@ def test_what_tells_one_record_from_others_is_shown_as_a_field():
     assert shown == [("grain", "Literal['rye']"), ("slices", "int")]
 
 
+@pytest.mark.covers("S221")
 def test_every_declared_method_is_on_the_page_with_its_patience_and_callers():
     page = surfaces.page()
     count = 0

@@ -50,7 +50,7 @@ def test_its_root_is_made_of_an_image_and_takes_no_disk_of_its_host(world):
     assert [world.volume(one)["status"] for one in (root, made, kept)] == ["gone", "gone", "available"]
 
 
-@pytest.mark.covers("S390")
+@pytest.mark.covers("S390", "S377")
 def test_it_boots_from_a_volume_by_the_first_syntax_and_a_flavor_can_ask_for_one(world):
     volume = world.new_volume(imageRef=world.image)
     server = world.boot(imageRef="", block_device_mapping=[{"device_name": "vda", "volume_id": volume}])

@@ -70,7 +70,7 @@ def after_typing(tab: Tab, line: str) -> None:
     wait_until(rests, f"the screen answers {line}")
 
 
-@pytest.mark.covers("S008", "S016", "S017", "S311", "S325", "S327")
+@pytest.mark.covers("S008", "S016", "S017", "S311", "S325", "S327", "S099")
 def test_from_signing_in_to_deleting(lab: Lab, tab: Tab, tiny_image):  # noqa: F811
     tab.go("launch")
     tab.main.get_by_role("textbox", name="Name").fill("first")

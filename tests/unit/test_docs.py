@@ -69,6 +69,7 @@ def test_every_option_explains_itself():
             assert "help=" in option, f"{path}: {option[:60]}"
 
 
+@pytest.mark.covers("S402")
 @pytest.mark.parametrize(
     "page",
     [
@@ -127,10 +128,11 @@ def test_specification_names_tests_that_exist():
         assert f"def {name}(" in (REPO / file).read_text(), test
 
 
-@pytest.mark.covers("S187", "S188", "S167")
+@pytest.mark.covers("S187", "S188", "S167", "S169")
 def test_the_tables_that_stand_for_novas_are_there():
     text = (REPO / "nova0/controller/db/DESIGN.md").read_text().partition("## Nova's tables here")[2]
     schema = "".join(path.read_text() for path in (REPO / "nova0/controller/db/migrations").glob("*.sql"))
     named = {name for line in text.splitlines() for name in re.findall(r"`(\w+)`", line.rpartition(" | ")[2])}
     joined = {"_".join(pair) for pair in re.findall(r'JOIN TABLE FOR \w+ "(\w+)"\."(\w+)"', schema)}
+    assert "| consoles, console_pools | none: " in text
     assert len(named) > 20 and not {name for name in named - joined if f'"{name}"' not in schema}

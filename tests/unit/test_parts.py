@@ -17,7 +17,23 @@ marks = {path: scripts_parts["marks"](path) for path in sorted(REPO.glob("tests/
 def test_every_id_stands_once_and_in_order():
     ids = re.findall(r"^\[(.*)\]$", (REPO / "tests/parts.toml").read_text(), re.M)
     assert ids == sorted(set(ids)) == list(parts)
-    assert [part_id for part_id in ids if not re.fullmatch(r"S\d{3}", part_id)] == []
+    assert ids == [f"S{number:03}" for number in range(1, 403)]
+
+
+@pytest.mark.parametrize(
+    ("change", "fault"),
+    [
+        ({"note": ""}, "one sentence"),
+        ({"note": "not planned"}, "one sentence"),
+        ({"note": "It differs. That is intended."}, "one sentence"),
+        ({"tests": []}, "no test"),
+    ],
+)
+def test_a_part_that_differs_by_design_needs_one_sentence_and_a_test(change, fault):
+    part = parts["S001"] | {"state": "by design", "note": "It uses another design."}
+    assert scripts_parts["faults"]({"S001": part}) == []
+    [found] = scripts_parts["faults"]({"S001": part | change})
+    assert fault in found
 
 
 @pytest.mark.parametrize("part_id", parts)

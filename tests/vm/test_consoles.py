@@ -66,7 +66,7 @@ def log_in_and_type(lab: Lab, viewer: Viewer, size: tuple[int, int]) -> None:
     assert sum(a != b for a, b in zip(before, viewer.picture(*size), strict=True)) > 2000  # more than a cursor
 
 
-@pytest.mark.covers("S008", "S016", "S311", "S315", "S323", "S324", "S327")
+@pytest.mark.covers("S008", "S016", "S311", "S315", "S323", "S324", "S327", "S099", "S318")
 @pytest.mark.supports("libvirt", "serial_console", "vnc_console")
 def test_a_guest_is_typed_into_and_looked_at(lab: Lab, tmp_path):
     lab.nova0("lab1", "launch", "tiny", "first", timeout_s=120)

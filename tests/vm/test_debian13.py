@@ -71,6 +71,7 @@ def test_the_package_runs_a_cloud_that_survives_an_upgrade_and_a_reboot(package,
     assert subprocess.run([FRESH, *words, "tests/vm/debian13.sh", "package", firewall], check=False).returncode == 0
 
 
+@pytest.mark.covers("S045", "S274")
 @pytest.mark.parametrize("firewall", ["none", "ufw"])
 def test_the_demo_runs_a_cloud_that_survives_a_reboot(firewall):
     before = "scripts/demo --prepare" + " && apt-get install -qy ufw" * (firewall == "ufw")

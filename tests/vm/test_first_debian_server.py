@@ -46,6 +46,7 @@ def lab(mirror, switch, capability_cache, tiny_image):
         yield made
 
 
+@pytest.mark.covers("S240")
 def test_it_resolves_names_runs_its_user_data_grows_its_disk_and_accepts_the_key(lab, tmp_path):
     (tmp_path / "user-data").write_text(f"#!/bin/sh\ngetent hosts {NAME} > /run/resolved\n")
     lab.nova0("lab1", "image", "add", "debian", timeout_s=600)

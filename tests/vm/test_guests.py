@@ -84,7 +84,7 @@ def test_user_data_runs(lab):
         wait_for(guest.driver, guest.uuid, f"user data of {guest.instance.hostname}")
 
 
-@pytest.mark.covers("S297")
+@pytest.mark.covers("S297", "S253")
 def test_guests_on_two_hosts_ping_each_other_and_the_world(lab):
     said = ssh(lab.one.host, lab.key, lab.one.port, f"ping -c 2 -W 2 {lab.two.port.ip}; ping -c 1 -W 2 10.77.0.1")
     assert said.count(" 0% packet loss") == 2

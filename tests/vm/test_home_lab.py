@@ -208,6 +208,7 @@ def test_a_volume_passes_between_containers_and_machines(lab, tmp_path):
         assert archive.getmember("./www").uid == 1000
 
 
+@pytest.mark.covers("S249")
 @pytest.mark.full
 def test_an_oci_container_has_its_images_settings_and_runs_programs_without_ssh(lab, tmp_path):
     lab.launch(lab.app, "peer")

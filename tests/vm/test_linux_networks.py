@@ -34,7 +34,7 @@ def test_a_guest_gets_its_address_routes_and_mtu_by_dhcp_and_reaches_the_world(c
         assert port.mac in cloud.network_drivers[lab1].inventory()["leases"]
 
 
-@pytest.mark.covers("S297")
+@pytest.mark.covers("S297", "S116")
 def test_guests_on_two_hosts_reach_each_other_and_each_its_own_gateway(cloud):
     lab1, lab2 = cloud.hosts
     network = cloud.network(51)

@@ -180,6 +180,7 @@ def test_a_move_is_undone_though_the_agent_is_killed_before_it_confirms(lab):
     assert BRIDGE not in lab1.run("ip", "link")
 
 
+@pytest.mark.covers("S253")
 def test_guests_are_machines_of_the_lab_and_nothing_of_the_cloud_is_on_its_wire(lab):
     (lab1, lab2), network = lab.hosts, lab.flat(six="slaac")
     lab2.run(

@@ -14,7 +14,7 @@ from tests.waiting import wait_until
 pytestmark = pytest.mark.quick
 
 
-@pytest.mark.covers("S030", "S216")
+@pytest.mark.covers("S030", "S216", "S205", "S207")
 @pytest.mark.parametrize("method", ["prepare", "start", "start_permitted"])
 def test_a_boot_goes_on_after_a_restart(cloud, method):
     host = cloud.host("lab1")

@@ -57,7 +57,7 @@ def guests():
 
 
 @pytest.mark.root
-@pytest.mark.covers("S078", "S227")
+@pytest.mark.covers("S078", "S227", "S041")
 def test_each_guest_hears_of_itself_though_both_have_one_address(guests):
     server = subprocess.Popen(
         [sys.executable, "-c", SERVER], cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True

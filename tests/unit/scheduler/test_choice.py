@@ -50,7 +50,7 @@ def test_an_end_of_room_tells_what_was_wanted_and_who_came_nearest(hosts):
         made.schedule(request(flavor=flavor(root_gb=900)), topic="compute", method="run_instance", count=1)
 
 
-@pytest.mark.covers("S161")
+@pytest.mark.covers("S161", "S085")
 @pytest.mark.parametrize("hosts", [5, 150])
 def test_alternates_come_after_the_best_and_a_wanted_host_is_the_only_one(hosts):
     made = driver("filter", [host(f"h{n}", servers={"a": taken()} if n else {}) for n in range(hosts)])

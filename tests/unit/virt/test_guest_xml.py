@@ -89,7 +89,7 @@ CASES = {
 }
 
 
-@pytest.mark.covers("S261", "S271", "S247", "S312")
+@pytest.mark.covers("S261", "S271", "S247", "S312", "S316")
 @pytest.mark.parametrize("name", CASES)
 def test_the_text_is_the_golden_one(name):
     """After a wanted change: write the new text to tests/unit/virt/golden/NAME.xml and read the difference."""

@@ -32,7 +32,7 @@ def test_a_driver_of_ones_own_loads_by_class_path(tmp_path, monkeypatch):
     sys.modules.pop("my_own_driver")
 
 
-@pytest.mark.covers("S246")
+@pytest.mark.covers("S246", "S252")
 @pytest.mark.parametrize("name", ["openvz", "nonsense"])
 def test_an_unknown_or_gone_driver_is_refused_with_the_choices(tmp_path, name):
     with pytest.raises(
