@@ -76,10 +76,14 @@ def dispatch(driver: Driver, method: str, request: Any, *, topic: str = "compute
 
 
 def claimable(hosts: list[Any], request: Any) -> list[Any]:
-    """Those of these hosts, of which there is one at least, that the claim would not refuse. Raises NoValidHost that
-    says what took them away. Volumes and networks claim nothing."""
+    """Return the hosts that the request allows and that the claim would not refuse. Raise NoValidHost with the reason
+    if none is left. Volumes and networks claim nothing."""
     if not isinstance(request, Request):
         return hosts
+    if request.wanted_host:
+        hosts = [host for host in hosts if host.host == request.wanted_host]
+        if not hosts:
+            raise NoValidHost(f"No valid host was found. {request.wanted_host} was requested but is not available")
     trace = Trace()
     left = filter_plain(hosts, request, CLAIM, trace, named=False)
     if not left:
