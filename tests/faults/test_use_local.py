@@ -70,6 +70,7 @@ def test_a_process_logs_its_version_when_it_starts(machines, process):
 
 @pytest.mark.covers("S213")
 @pytest.mark.timing
+@pytest.mark.long
 def test_a_separate_host_process_does_not_slow_down_boots(machines):
     """The modes take turns, so that other load affects both. The margin allows for the noise of a 95th percentile."""
     clouds, seconds = {mode: machine.cloud() for mode, machine in machines.items()}, {False: [], True: []}
