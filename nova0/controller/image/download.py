@@ -44,7 +44,8 @@ declare(
             "download_hosts",
             default=[],
             help="Hosts allowed as sources of image downloads, as names or addresses with the optional wildcard * "
-            "(cloud.debian.org, *.example.org, or * alone). Default: none, which disables web-download.",
+            "(cloud.debian.org, *.example.org, or * alone). Default: none, which disables web-download and "
+            "glance-download.",
         ),
         cfg.ListOpt(
             "download_ports", item_type=types.Port(), default=[80, 443], help="Ports allowed for image downloads."
@@ -128,17 +129,17 @@ def _not_public(host: str) -> DownloadFailed:
 
 @contextmanager
 def opened(
-    url: str, watch: Callable[[], None], *, is_distribution: bool = False
+    url: str, watch: Callable[[], None], *, is_distribution: bool = False, token: str = ""
 ) -> Iterator[tuple[Iterator[bytes], int | None]]:
     """The body in pieces, and its length where known. `watch` is called often, never waits, and ends it by
-    raising. Raises DownloadFailed, as the pieces do."""
+    raising. Raises DownloadFailed, as the pieces do. `token` is not sent after a redirect to another origin."""
     target = target_of(url, is_distribution=is_distribution)
     for _ in range(MOST_REDIRECTS + 1):
         watch()
         with _watching(watch):
             connected = connect(target)
         with closing(connected):
-            response = _get(target, _Watched(connected, watch))
+            response = _get(target, _Watched(connected, watch), token)
             if response.status == 200:
                 check_size(response.length or 0)
                 yield _body(target, response), response.length
@@ -151,6 +152,8 @@ def opened(
         before, target = target, target_of(url, is_distribution=is_distribution)
         if before.tls and not target.tls:
             raise DownloadFailed(f"{before.host} redirects from https to http")
+        if (before.tls, before.host, before.port) != (target.tls, target.host, target.port):
+            token = ""
     raise DownloadFailed(f"more than {MOST_REDIRECTS} redirects")
 
 
@@ -224,11 +227,12 @@ class _Watched(io.RawIOBase):
             raise TimeoutError(f"no data received for {SILENT_S} s") from None
 
 
-def _get(target: Target, watched: Any) -> http.client.HTTPResponse:
+def _get(target: Target, watched: Any, token: str) -> http.client.HTTPResponse:
     with _translated(target):
         connection = http.client.HTTPConnection(target.host, target.port)
         connection.sock, connection.default_port = watched, _PORTS["https" if target.tls else "http"]
-        connection.request("GET", target.path, headers={"User-Agent": "nova0", "Connection": "close"})
+        headers = {"User-Agent": "nova0", "Connection": "close"} | ({"X-Auth-Token": token} if token else {})
+        connection.request("GET", target.path, headers=headers)
         return connection.getresponse()
 
 

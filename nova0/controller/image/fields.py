@@ -57,11 +57,16 @@ declare(
 )
 
 
+def is_protected(name: str) -> bool:
+    """Return whether only administrators may set this property."""
+    return any(fnmatchcase(name, pattern) for pattern in CONF.image.protected_properties)
+
+
 def check_protected(context: RequestContext, before: dict[str, Any], after: dict[str, Any]) -> None:
     """Raise Forbidden if a protected property changes and the caller is not an administrator."""
-    for pattern in () if context.is_admin else CONF.image.protected_properties:
+    if CONF.image.protected_properties and not context.is_admin:
         for name, _ in before.items() ^ after.items():
-            if fnmatchcase(name, pattern):
+            if is_protected(name):
                 raise errors.Forbidden(f"Property '{name}' is protected: only an admin can change it.")
 
 

@@ -26,8 +26,9 @@ from nova0.controller.db.base_table import new_id, now
 from nova0.controller.db.image_tables import ImageRow, ImageTaskRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.db.store import Store
-from nova0.controller.image import cache, catalogue, download, oci_pull, storage, unpacking
+from nova0.controller.image import cache, catalogue, download, glance_download, oci_pull, storage, unpacking
 from nova0.controller.image.copies import Copies
+from nova0.controller.image.foreign import ForeignImage, NotCopyable
 from nova0.controller.image.stores.base import ImageStoreFailed
 from nova0.controller.image.stores.http import HttpStore
 from nova0.controller.quota import images as quota
@@ -61,6 +62,7 @@ class UnknownFormat(ImportFailed):
 
 FAILURES = (
     ImportFailed,
+    NotCopyable,
     download.DownloadFailed,
     layout.BadFormat,
     quota.OverLimit,
@@ -89,6 +91,7 @@ class Wanted(msgspec.Struct, frozen=True):
     delete_on_failure: bool = False
     is_distribution: bool = False  # Whether the URL comes from the table of distributions instead of a user.
     unpack_name: str = ""  # If it is set, the staged file is unpacked, and messages call it by this name.
+    requester: glance_download.Requester | None = None  # If it is set, `url` is an image's record in another region.
 
 
 def create_task(context: RequestContext, image: ImageRow, kind: str, given: dict[str, Any], wanted: Wanted) -> str:
@@ -184,6 +187,7 @@ class Transfer:
         self._image, self._task_id, self._wanted, self._lock = image, task_id, wanted, lock
         self._digest = wanted.digest
         self._properties: dict[str, str] = {}
+        self._foreign: ForeignImage | None = None
         self._deadline = time.monotonic() + CONF.image.import_timeout_s
         is_staged = not (wanted.url or wanted.is_copy or wanted.unpack_name)  # then it counts by its size
         counted = nullcontext if is_staged else partial(self._uploads.held, image.owner or "")
@@ -231,9 +235,12 @@ class Transfer:
 
     def _succeeded(self, reached: Collection[str], **columns: Any) -> ImageRow:
         """Inside a store closure."""
-        if not _end(self._task_id, status="success"):
+        omitted = self._foreign.omitted if self._foreign else []
+        if not _end(self._task_id, status="success", message=f"Not copied: {', '.join(omitted)}." if omitted else ""):
             raise storage.ImageGone
         image = ImageRow.known("id", self._image.id)
+        if self._foreign:
+            columns |= glance_download.columns(self._foreign, image)
         if self._properties:
             quota.properties(image.owner or "", image.properties, self._properties | image.properties)
             image.properties = self._properties | image.properties
@@ -242,13 +249,19 @@ class Transfer:
 
     @contextmanager
     def _downloaded(self, url: str) -> Iterator[tuple[Iterator[bytes], int | None]]:
-        owner = self._image.owner or ""
-        with download.opened(url, self._watch, is_distribution=self._wanted.is_distribution) as (pieces, length):
+        owner, wanted, token = self._image.owner or "", self._wanted, ""
+        if wanted.requester:
+            token = glance_download.token_of(self._services, wanted.requester)
+            self._foreign = glance_download.describe(url, token, wanted.requester, self._image, self._watch)
+            url, self._format, self._properties = f"{url}/file", self._foreign.disk_format, self._foreign.properties
+        with download.opened(url, self._watch, is_distribution=wanted.is_distribution, token=token) as (pieces, length):
             counted = self._uploads.watched(owner, pieces, lambda: self._store.read(lambda: quota.room(owner)), length)
             checked = _verified(counted, self._digest, "os_hash_value") if self._digest else counted
             for value in self._wanted.checksums:
                 digest = Digest("sha512" if len(value) == 128 else "sha256", value.lower())
                 checked = _verified(checked, digest, f"the checksum {value}")
+            if self._foreign and self._foreign.digest:
+                checked = _verified(checked, Digest(*self._foreign.digest), "the checksum of the source image")
             try:
                 yield checked, length
             finally:
@@ -297,6 +310,8 @@ class Transfer:
 
     def _done(self, received: storage.Received) -> None:
         detected: dict[str, Any] = {}
+        if self._foreign and received.size != self._foreign.size:
+            raise ImportFailed(f"{received.size} bytes arrived, but the source image has {self._foreign.size}")
         if self._wanted.detect_format and self._format == "raw" and received.size % 512:
             raise UnknownFormat
         if self._wanted.detect_format or self._wanted.unpack_name:

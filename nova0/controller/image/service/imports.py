@@ -10,20 +10,25 @@ from nova0.controller import errors
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.image_tables import ImageRow, ImageTaskRow
 from nova0.controller.db.operation_tables import OperationRow
-from nova0.controller.image import access, download, imports
+from nova0.controller.image import access, download, glance_download, imports
 from nova0.controller.image.operations.import_image import ImportImage
 from nova0.controller.image.service import stores
 from nova0.controller.image.stores import enabled
 from nova0.controller.image.stores.http import HttpStore
 
+_DOWNLOADS = ("web-download", glance_download.METHOD)
 _REMEDIES = {
-    "web-download": " To enable it, the operator must set download_hosts.",
+    **dict.fromkeys(_DOWNLOADS, " To enable it, the operator must set download_hosts."),
     "copy-image": " This cloud has only one writable store.",
 }
 
 
 def methods() -> list[str]:
-    offered = {"glance-direct": True, "web-download": download.is_offered(), "copy-image": len(enabled.writable()) > 1}
+    offered = {
+        "glance-direct": True,
+        **dict.fromkeys(_DOWNLOADS, download.is_offered()),
+        "copy-image": len(enabled.writable()) > 1,
+    }
     return [name for name, is_offered in offered.items() if is_offered]
 
 
@@ -43,6 +48,7 @@ def start(
     detect_format: bool = False,
     delete_on_failure: bool = False,
     unpack_name: str = "",
+    location: glance_download.Location | None = None,
 ) -> OperationRow:
     """Start an import and return its operation. `original_request` is only recorded in the task's input."""
     if method not in methods():
@@ -52,6 +58,10 @@ def start(
         )
     names, is_copy = stores.choose(store, store_names, all_stores=all_stores), method == "copy-image"
     url = _check_url("method.uri", uri) if method == "web-download" else None
+    requester = None
+    if method == glance_download.METHOD:
+        url = _check_url("The endpoint of method.glance_region", glance_download.url_of(caller, location))
+        requester = glance_download.Requester(caller.who.claims, caller.context.is_admin)
 
     def image() -> ImageRow:
         return _get_importable(caller, image_id, "active" if is_copy else "queued" if url else "uploading")
@@ -74,6 +84,7 @@ def start(
         detect_format=detect_format,
         delete_on_failure=delete_on_failure,
         unpack_name=unpack_name,
+        requester=requester,
     )
     if wanted.all_must_succeed:
         stores.check(caller, names)
