@@ -80,6 +80,7 @@ KEPT_ABBREVIATIONS = {
     "nova0 doctor": {"--fake": "--f", "--help": "--h"},
     "nova0 image add": {"--user": "--u"},
     "nova0 image build": {"--config-file": "--c"},
+    "nova0 import": {"--flavor": "--f"},
     "nova0 join": {"--config-file": "--c"},
     "nova0 launch": {
         "--config-file": "--c",

@@ -55,6 +55,7 @@ def test_what_is_imported_is_declared_and_what_is_declared_is_imported():
                 imported.add(node.module.partition(".")[0])
     foreign = imported - set(sys.stdlib_module_names) - {"nova0"}
     with_others = {"greenlet", "libvirt_qemu", "botocore", "urllib3"}  # come with gevent, libvirt-python and boto3
+    with_others |= {"keystoneauth1"}  # comes with openstacksdk
     with_others |= {"rados", "rbd"}  # come with Ceph, for the system's Python
     extras = ("libvirt", "large", "plot", "postgresql", "fixture", "s3", "redfish", "vmware")
     assert foreign - declared(*extras) - with_others == set()

@@ -1,4 +1,4 @@
-"""Add an image from a distribution's short name, a URL or a file.
+"""Add an image from a distribution's short name, a URL, a file or another OpenStack cloud.
 
 A short name (see `--list`) refers to a distribution's latest cloud image. The image is downloaded from the
 distribution's site, or from the image_mirror option, and verified against the checksums published there.
@@ -10,6 +10,9 @@ this command is interrupted. Otherwise, an interrupted run leaves nothing behind
 
 docker://NAME[:TAG] pulls the current version of an OCI image, which later launches and rebuilds use.
 
+--from-cloud copies the image of that name or ID with its properties, kernel and ramdisk, and verifies its checksum. If
+something cannot be copied, the command names it, and the exit code is 1.
+
 Example:
     $ nova0 image add debian/12
     fetching 31.0s  inspecting 0.1s  uploading 2.2s
@@ -17,6 +20,7 @@ Example:
 """
 
 import argparse
+from typing import Any
 
 JSON = True
 
@@ -26,6 +30,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
         "source", nargs="?", metavar="NAME|URL|FILE", help="short name (such as debian or debian/12), URL or file"
     )
     parser.add_argument("--list", action="store_true", help="show the short names")
+    parser.add_argument("--from-cloud", metavar="CLOUD", help="copy an image from this cloud of your clouds.yaml")
+    parser.add_argument("--from-region", metavar="REGION", help="region of that cloud (default: as in clouds.yaml)")
     parser.add_argument("--name", metavar="NAME", help="image name (default: the short name or the file name)")
     parser.add_argument("--sha256", metavar="SUM", help="reject the file unless it has this SHA-256 checksum")
     parser.add_argument("--user", metavar="USER", help="SSH login user of the image (default: root)")
@@ -46,14 +52,18 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
-    from nova0.cli.output import Progress, show_json
-    from nova0.cli.servers import adding_images, platforms, servers, short_names
+    from nova0.cli.output import Progress
+    from nova0.cli.servers import adding_images, platforms, short_names
     from nova0.objects.architecture import X86_64, canonical
 
     if args.list:
         return _list(args.json)
     if not args.source:
         raise Failure("specify a distribution (`nova0 image add --list`), a URL or a file", code=2)
+    if args.from_cloud:
+        return _from_cloud(args)
+    if args.from_region:
+        raise Failure("--from-region requires --from-cloud", code=2)
     if args.source.startswith("docker://"):
         return _pull(args)
     if args.registry_user:
@@ -66,16 +76,58 @@ def run(args: argparse.Namespace) -> int:
         if not args.arch and short_names.is_distribution(args.source):
             arch = platforms.main_architecture(cloud)
         source = adding_images.source_of(args.source, args.sha256, conf.image_mirror, arch)
-        if args.arch:
-            source.properties["architecture"] = arch
-        source = replace(source, name=args.name or source.name)
-        if args.user:
-            source.properties["os_admin_user"] = args.user
-        if args.uml:
-            source.properties["hw_vm_mode"] = "uml"
+        source = replace(source, name=args.name or source.name, properties=source.properties | _properties(args))
         image = adding_images.add(cloud, source, public=args.public, progress=progress)
     finally:
         progress.end()
+    return _report(args, image)
+
+
+def _properties(args: argparse.Namespace) -> dict[str, str]:
+    from nova0.objects.architecture import canonical
+
+    given = {
+        "architecture": args.arch and canonical(args.arch),
+        "os_admin_user": args.user,
+        "hw_vm_mode": args.uml and "uml",
+    }
+    return {name: value for name, value in given.items() if value}
+
+
+def _from_cloud(args: argparse.Namespace) -> int:
+    from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.failure import Failure
+    from nova0.cli.imports import images, journal
+    from nova0.cli.imports.job import Job
+    from nova0.cli.imports.source_cloud import SourceCloud
+    from nova0.cli.output import Progress
+    from nova0.cli.servers import adding_images
+
+    if args.mirror or args.registry_user:
+        raise Failure("--from-cloud cannot be combined with --mirror or --registry-user", code=2)
+    adding_images.check_sha256(args.sha256)
+    cloud, source = Cloud.of(args), SourceCloud(args.from_cloud, args.from_region)
+    original = images.find(source, args.source)
+    name, sha256 = args.name or original.name, (args.sha256 or "").lower()
+    attributes = {"name": name, "visibility": "public" if args.public else "shared", **_properties(args)}
+    if args.arch:
+        original.properties.pop("hw_architecture", None)  # It would take precedence.
+    with journal.opened(cloud.project_id, "image", name) as opened:
+        job = Job(cloud, opened, "image", name, Progress(quiet=args.json))
+        job.refuse_taken_image()
+        with job.running(repr((original.id, original.digest, attributes, sha256))):
+            image = images.copy(job, source, original, "image", attributes, sha256=sha256)
+            omitted = sorted(job.record.omitted)
+    _report(args, image)
+    if omitted:
+        raise Failure(f"{name} was added without {'; '.join(omitted)}")
+    return 0
+
+
+def _report(args: argparse.Namespace, image: dict[str, Any]) -> int:
+    from nova0.cli.output import show_json
+    from nova0.cli.servers import servers
+
     if args.json:
         show_json(image)
         return 0

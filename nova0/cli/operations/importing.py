@@ -113,8 +113,8 @@ def copied(found: Found) -> Iterator[Path]:
     if found.unpacked and found.disk_format != "raw":
         yield source
         return
-    with tempfile.TemporaryDirectory(prefix="nova0-import-", dir=os.environ.get("TMPDIR", "/var/tmp")) as folder:  # noqa: S108 - a folder of its own; /tmp may be memory
-        copy = Path(folder) / "disk.qcow2"
+    with tempfile.TemporaryFile(dir=adding_images.scratch_directory()) as file:  # It disappears even after a kill.
+        copy = Path(f"/proc/{os.getpid()}/fd/{file.fileno()}")
         _qemu_img("convert", "-f", found.disk_format, "-O", "qcow2", str(source), str(copy))
         yield copy
 

@@ -15,7 +15,7 @@ import shutil
 import signal
 import tempfile
 import uuid
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -40,6 +40,7 @@ BLOCK = 1 << 20
 MOST_TEXT_BYTES = distributions.MAX_TEXT_BYTES
 SPARE_BYTES = 256 << 20  # left free where it is fetched to: the cloud's own store may lie there
 TIMEOUT_S = (10, 60)  # connect, read
+_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 _ZEROES = bytes(BLOCK)
 
 
@@ -58,10 +59,14 @@ class Source:
         return "://" in self.place
 
 
-def source_of(word: str, sha256: str | None, mirror: str | None, arch: str = X86_64) -> Source:
-    """What FILE, URL or short name means; for a short name the checksum is looked up. Raises Failure."""
+def check_sha256(sha256: str | None) -> None:
     if sha256 is not None and not re.fullmatch(r"[0-9a-fA-F]{64}", sha256):
         raise Failure(f"--sha256 {sha256:.80}: a SHA-256 has 64 hexadecimal digits", code=2)
+
+
+def source_of(word: str, sha256: str | None, mirror: str | None, arch: str = X86_64) -> Source:
+    """What FILE, URL or short name means; for a short name the checksum is looked up. Raises Failure."""
+    check_sha256(sha256)
     checksums = (sha256.lower(),) if sha256 is not None else ()
     if not is_distribution(word):
         if "://" in word and urlsplit(word).scheme not in ("http", "https"):
@@ -98,10 +103,16 @@ def add(cloud: Cloud, source: Source, *, public: bool, progress: Progress) -> di
     if _controller_may_download(cloud, source) and (image := _import_on_controller(cloud, source, body, progress)):
         return image
     with ending_by_signals(), _opened(source, progress) as offered, ExitStack() as stack:
-        [disk], hardware = unpack(stack, offered, source.place, progress)
-        min_disk = 0 if disk.disk_format == "iso" else -(-disk.virtual_size // layout.GIB)
-        detected = {"disk_format": disk.disk_format, "min_disk": min_disk}
-        return _upload(cloud, detected | hardware.image_properties() | body, disk.file, progress)
+        data, detected = prepare(stack, offered, source.place, progress)
+        with _new_image(cloud, detected | body) as image_id:
+            return upload(cloud, image_id, data, progress)
+
+
+def prepare(stack: ExitStack, file: BinaryIO, place: str, progress: Progress) -> tuple[BinaryIO, dict[str, Any]]:
+    """Return the only disk in a file, and the image attributes that describe it. Raise Failure."""
+    [disk], hardware = unpack(stack, file, place, progress)
+    min_disk = 0 if disk.disk_format == "iso" else -(-disk.virtual_size // layout.GIB)
+    return disk.file, {"disk_format": disk.disk_format, "min_disk": min_disk, **hardware.image_properties()}
 
 
 def unpack(
@@ -111,7 +122,7 @@ def unpack(
     scratch = scratch_directory() or tempfile.gettempdir()
 
     def watch(used: int) -> None:
-        progress.stage("unpacking", _amount(used, 0))
+        progress.stage("unpacking", amount(used, 0))
         if used and shutil.disk_usage(scratch).free < SPARE_BYTES:
             raise Failure(f"not enough disk space to unpack {place}: set TMPDIR to a directory on a larger disk")
 
@@ -164,7 +175,7 @@ def _import_on_controller(
     hint = f"the import continues; see `nova0 operation wait {operation_id}` or `nova0 operation cancel --help`"
     try:
         for operation in workflows.states(cloud, operation_id):
-            progress.stage(operation["stage"], _amount(operation["done"], operation["total"]))
+            progress.stage(operation["stage"], amount(operation["done"], operation["total"]))
     except KeyboardInterrupt:
         raise Failure(f"interrupted: {hint}", code=130) from None
     except NoCloud as error:
@@ -191,14 +202,14 @@ def _interrupt(number: int, frame: Any) -> None:
     raise KeyboardInterrupt
 
 
-def ending_by_signals() -> AbstractContextManager[None]:
+def ending_by_signals(numbers: Sequence[int] = _SIGNALS) -> AbstractContextManager[None]:
     """A closed terminal and a `kill` end what runs as Ctrl-C does, cleaning up."""
-    return _signals(_interrupt)
+    return _signals(_interrupt, numbers)
 
 
 @contextmanager
-def _signals(handler: Any) -> Iterator[None]:
-    before = {number: signal.signal(number, handler) for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)}
+def _signals(handler: Any, numbers: Sequence[int] = _SIGNALS) -> Iterator[None]:
+    before = {number: signal.signal(number, handler) for number in numbers}
     try:
         yield
     finally:
@@ -227,7 +238,7 @@ def _opened(source: Source, progress: Progress) -> Iterator[BinaryIO]:
             total = os.fstat(file.fileno()).st_size
             for done, block in _counted(iter(lambda: file.read(BLOCK), b"")):
                 check.update(block)
-                progress.stage("verifying", _amount(done, total))
+                progress.stage("verifying", amount(done, total))
             check.compare()
         yield file
 
@@ -270,7 +281,7 @@ def _counted(blocks: Iterator[bytes]) -> Iterator[tuple[int, bytes]]:
         yield done, block
 
 
-def _amount(done: int, total: int) -> str:
+def amount(done: int, total: int) -> str:
     """120 of 340 MB."""
     return f"{done // 10**6} of {total // 10**6} MB" if total else f"{done // 10**6} MB"
 
@@ -289,8 +300,8 @@ def _fetch(source: Source, file: BinaryIO, progress: Progress) -> None:
             if done > runner.MAX_UNPACKED_BYTES:  # also of zeroes, which take no room
                 raise Failure(f"{source.place} exceeds the image size limit of {runner.MAX_UNPACKED_BYTES >> 30} GiB")
             check.update(block)
-            _write(file, block)
-            progress.stage("fetching", _amount(done, total))
+            write_sparse(file, block)
+            progress.stage("fetching", amount(done, total))
         file.truncate(done)
         if total and done != total:
             raise Failure(f"{source.place} ended after {done} of {total} bytes: try again")
@@ -339,7 +350,7 @@ def _refuse_no_room(file: BinaryIO, more: int) -> None:
         )
 
 
-def _write(file: BinaryIO, block: bytes) -> None:
+def write_sparse(file: BinaryIO, block: bytes) -> None:
     """Zeroes take no room."""
     if block == _ZEROES[: len(block)]:
         file.seek(len(block), os.SEEK_CUR)
@@ -365,14 +376,14 @@ class _Body:
     def read(self, size: int = BLOCK) -> bytes:
         block = self._file.read(max(size, BLOCK))
         self._done += len(block)
-        self._progress.stage("uploading", _amount(self._done, self._total))
+        self._progress.stage("uploading", amount(self._done, self._total))
         return block
 
 
-def _upload(cloud: Cloud, body: dict[str, Any], file: BinaryIO, progress: Progress) -> dict[str, Any]:
-    with _new_image(cloud, body) as image_id:
-        cloud.put_bytes(f"/images/{image_id}/file", _Body(file, progress))
-        return dict(cloud.get("image", f"/images/{image_id}"))
+def upload(cloud: Cloud, image_id: str, file: BinaryIO, progress: Progress) -> dict[str, Any]:
+    """Upload the data of a queued image, and return the image."""
+    cloud.put_bytes(f"/images/{image_id}/file", _Body(file, progress))
+    return dict(cloud.get("image", f"/images/{image_id}"))
 
 
 @contextmanager

@@ -52,7 +52,6 @@ _SECOND = ("badger", "bear", "beaver", "bee", "crane", "crow", "deer", "dove", "
 def create(
     cloud: Cloud,
     args: argparse.Namespace,
-    volume_ids: Sequence[str] = (),
     *,
     allow_duplicate: bool = False,
     progress: Progress | None = None,
@@ -108,9 +107,6 @@ def create(
         # A profile supplies the contents instead of a path.
         data = args.user_data if isinstance(args.user_data, bytes) else user_data.read(Path(args.user_data))
         body["user_data"] = base64.b64encode(data).decode()
-    if volume_ids:
-        kinds = {"source_type": "volume", "destination_type": "volume", "boot_index": -1}
-        body["block_device_mapping_v2"] = [kinds | {"uuid": id} for id in volume_ids]
     if args.expires:
         body["metadata"] = {EXPIRES_AT: args.expires}
     if is_spare or getattr(args, "instant", False):

@@ -12,6 +12,7 @@ import msgspec
 from nova0.controller.image.formats import CONTAINER_FORMATS, DISK_FORMATS
 
 MAX_PROPERTIES = 1000
+NO_CHECKSUM = "a checksum (the source has none, so only the size was verified)"
 BOOT_PARTS = ("kernel_id", "ramdisk_id")
 _ALGORITHMS = ("sha1", "sha224", "sha256", "sha384", "sha512", "sha3_256", "sha3_384", "sha3_512")
 # These describe the image's place and history in the other cloud. A copy with them could pass for a backup of a
@@ -68,7 +69,7 @@ class ForeignImage:
         elif record.checksum:
             self.digest = "md5", record.checksum.lower()
         else:
-            self.omitted.append("the checksum (the source has none, so only the size was verified)")
+            self.omitted.append(NO_CHECKSUM)
         self.properties: dict[str, str] = {}
         self.boot_parts: dict[str, str] = {}  # The source's image ID for each of BOOT_PARTS that is set.
         for name, value in properties.items():

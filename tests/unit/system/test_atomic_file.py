@@ -43,6 +43,8 @@ ALLOWED = {
     ("nova0/host/volumes/relay/process.py", "_opened"): "a journal in shared memory, which no disk stores",
     ("nova0/host/volumes/relay/journal.py", "Journal._write"): "the same; a short write is an error",
     ("nova0/cli/operations/importing.py", "copied"): "a copy that goes when it is uploaded",
+    ("nova0/cli/imports/images.py", "copy"): "a partial download, which is verified before it is used",
+    ("nova0/cli/imports/journal.py", "opened"): "a scratch directory for a user without a home",
     ("nova0/host/virt/libvirt/domain/disk_files.py", "_copy_whole"): "a folder aside, for what qemu-img writes",
     ("nova0/host/virt/supervised/monitor.py", "main"): "a lock, and an exit status whose loss counts as a crash",
     ("nova0/host/virt/supervised/monitor.py", "_run"): "a log",
