@@ -2,6 +2,7 @@
 
 import json
 import os
+import signal
 import subprocess
 
 import pytest
@@ -21,6 +22,7 @@ KEPT = {"hw_disk_bus": "scsi", "os_distro": "debian", "team": "web", "min_ram": 
 def lab(tmp_path_factory):
     box = Box(tmp_path_factory.mktemp("new"), "new")
     box.glance_directory, port = tmp_path_factory.mktemp("glance"), free_port()
+    box.environment["TMPDIR"] = str(box.folder)
     allowed = {"HOSTS": "127.0.0.1", "NETWORKS": "127.0.0.1/32", "PORTS": str(port)}
     box.up(**{f"NOVA0_IMAGE__DOWNLOAD_{name}": value for name, value in allowed.items()})
     try:
@@ -30,7 +32,7 @@ def lab(tmp_path_factory):
             [service] = admin.get("identity", "/services", type="image")["services"]
             endpoint = {"service_id": service["id"], "region_id": "far", "interface": "internal", "url": box.glance_url}
             admin.post("identity", "/endpoints", {"endpoint": endpoint})
-            add_source(box, entry_of(box) | {"interface": "internal"})
+            add_source(box, entry_of(box) | {"interface": "internal", "image_api_version": 1})
             yield box
     finally:
         box.away()
@@ -66,8 +68,10 @@ def imported(lab, source, client="openstack"):
     return cloud.get("image", f"/images/{id}"), cloud.get("image", f"/images/{id}/tasks")["tasks"][0]["message"]
 
 
-def add(lab, name, code=0):
-    return lab.run("image", "add", "--from-cloud", "old", "--from-region", "far", name, "--json", code=code)
+def add(lab, name, code=0, **environment):
+    return lab.run(
+        "image", "add", "--from-cloud", "old", "--from-region", "far", name, "--json", code=code, **environment
+    )
 
 
 def contents(image):
@@ -85,6 +89,15 @@ def test_image_add_copies_an_image_from_which_a_server_boots(lab, name):
     source = original(lab, name)
     assert contents(json.loads(add(lab, name).stdout)) == contents(source)
     assert "is ready" in lab.run("launch", name).stdout
+
+
+def test_a_killed_copy_downloads_only_the_rest(lab):
+    source = original(lab, "resumed")
+    add(lab, "resumed", code=-signal.SIGKILL, NOVA0_CRASH_AT="import.created")
+    os.truncate(next(lab.folder.glob("nova0-import-*/*")), 1 << 20)
+    with open(lab.glance_directory / "images" / source["id"], "r+b") as file:
+        file.write(b"A download from the first byte would now fail.")
+    assert contents(json.loads(add(lab, "resumed").stdout)) == contents(source)
 
 
 def test_data_that_was_damaged_in_the_store_is_refused(lab):

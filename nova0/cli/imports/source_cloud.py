@@ -19,6 +19,7 @@ from nova0.cli.imports.journal import Origin
 TIMEOUT_S = 120
 RETRIES = 3
 MAX_REDIRECTS = 5
+_VERSIONS = {"image_api_version": "2", "block_storage_api_version": "3", "volume_api_version": "3"}
 
 
 class SourceCloud(Cloud):
@@ -34,11 +35,13 @@ class SourceCloud(Cloud):
             super().__init__(clouds.find(name), name)
         except NoClient:
             raise Failure(f"no cloud {name!r} in any clouds.yaml: add it to ~/.config/openstack/clouds.yaml") from None
+        if not isinstance(self.entry.get("auth", {}), dict):
+            raise Failure(f"{name}: `auth` in clouds.yaml must be a mapping: indent the lines below it")
         if region:
             self.entry["region_name"] = region
         loader = OpenStackConfig(config_files=[], secure_files=[], load_envvars=False, pw_func=self._ask_secret)
-        loader.cloud_config = {"clouds": {name: {"api_timeout": TIMEOUT_S, **self.entry}}}
-        with self._translated("cannot log in with its clouds.yaml entry: ", TypeError, ValueError, AttributeError):
+        loader.cloud_config = {"clouds": {name: {"api_timeout": TIMEOUT_S, **self.entry, **_VERSIONS}}}
+        with self._translated("cannot log in with clouds.yaml: ", TypeError, ValueError, AttributeError, LookupError):
             self._connection = Connection(config=loader.get_one(name, region_name=region))
             self._session = self._connection.session
             self._session.session.hooks["response"].append(_refuse_leaking_redirect)
