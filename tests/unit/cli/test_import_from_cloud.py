@@ -151,6 +151,7 @@ def test_a_root_volume_arrives_and_what_snapshots_omit_is_named(old, new):
     assert inventory(old) == source
 
 
+@pytest.mark.long
 def test_a_resumed_import_keeps_finished_disks_unless_the_server_has_run_since(old, new):
     def image_id():
         return new.api.get("image", "/images", name="wiki")["images"][0]["id"]
