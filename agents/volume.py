@@ -13,7 +13,7 @@ from nova0.mesh.surface import every
 from nova0.objects.backup import Bitmaps
 from nova0.objects.image import ImageRef
 from nova0.objects.recovery import VolumeCopy
-from nova0.objects.volume import CopyFormat, Export, Source, Targets, Volume, VolumeKey
+from nova0.objects.volume import CopyFormat, Export, IscsiTarget, Source, Targets, Volume, VolumeKey
 from nova0.rpcapi.volume import VolumeAPI
 
 
@@ -84,7 +84,10 @@ class VolumeAgent(VolumeAPI):
         self._machine.captures.begin(capture_id, partial(sources.volume, self._volumes, volume, bitmaps))
 
     def lun_size(self, volume: Volume) -> int:
-        return self._volumes.lun_size(volume)
+        return self._volumes.iscsi_pool(volume).lun_size(volume.lun or "")
+
+    def lun_target(self, volume: Volume) -> IscsiTarget:
+        return self._volumes.iscsi_pool(volume).target(volume.lun or "")
 
     def disconnect(self, attachment_id: str, export_name: str) -> None:
         self._machine.connectors.revoke(attachment_id, export_name)

@@ -153,10 +153,10 @@ class IscsiTarget(msgspec.Struct, frozen=True, kw_only=True, tag="iscsi"):
 
 
 Target = NbdTarget | RbdTarget | IscsiTarget | FakeTarget  # of one export
-Targets = NbdTarget | RbdTargets | IscsiTarget | FakeTarget  # of all exports of a volume
+Targets = NbdTarget | RbdTargets | FakeTarget  # of all exports of a volume
 
 
-def target_of(export: Export, targets: Targets | None) -> Target | None:
+def target_of(export: Export, targets: Targets | IscsiTarget | None) -> Target | None:
     """What that export's host may know."""
     return targets.targets.get(export.name) if isinstance(targets, RbdTargets) else targets
 

@@ -8,7 +8,17 @@ from nova0.objects.backup import Bitmaps
 from nova0.objects.fields import Name, Size, Uuid
 from nova0.objects.image import ImageRef
 from nova0.objects.recovery import SnapshotIds, VolumeCopies
-from nova0.objects.volume import CopyFormat, Export, ExportName, PublicKey, Source, Targets, Volume, VolumeKey
+from nova0.objects.volume import (
+    CopyFormat,
+    Export,
+    ExportName,
+    IscsiTarget,
+    PublicKey,
+    Source,
+    Targets,
+    Volume,
+    VolumeKey,
+)
 
 
 class VolumeAPI(Surface):
@@ -110,6 +120,10 @@ class VolumeAPI(Surface):
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def lun_size(self, volume: Volume) -> Size:  # type: ignore[empty-body]
         """Log in to the volume's iSCSI LUN and return its size in bytes, without recording the volume."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
+    def lun_target(self, volume: Volume) -> IscsiTarget:  # type: ignore[empty-body]
+        """Return the portal and the login of an iSCSI volume, for which `set_exports` returns None."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True, destructive=True)
     def disconnect(self, attachment_id: Uuid, export_name: ExportName) -> None:

@@ -112,10 +112,6 @@ class VolumeDriver(ABC):
         """Bytes of a volume that is whole in a shared pool, whichever host made it."""
         return None
 
-    def lun_size(self, lun: str) -> int:
-        """Log in to the iSCSI LUN TARGET/NUMBER, and return its size in bytes."""
-        raise NotSupported(f"the pool {self.backend} has no iSCSI LUNs")
-
     def close(self) -> None:
         """The process ends; exports are served on."""
         return

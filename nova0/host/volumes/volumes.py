@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from nova0.host.guests.locks import Locks
 from nova0.host.volumes.driver import CAPTURE_SNAPSHOT, GIB, Check, Image, Machine, VolumeDriver
 from nova0.host.volumes.encryption import container
+from nova0.host.volumes.iscsi.driver import IscsiVolumeDriver
 from nova0.host.volumes.offered import Offered
 from nova0.host.volumes.records import Record, Records
 from nova0.mesh.errors import StoreMismatch
@@ -97,8 +98,11 @@ class Volumes:
         with self._errors(volume):
             return self._driver(volume).exports(volume.id)
 
-    def lun_size(self, volume: Volume) -> int:
-        return self._driver(volume).lun_size(volume.lun or "")
+    def iscsi_pool(self, volume: Volume) -> IscsiVolumeDriver:
+        """Return the driver of an iSCSI volume, or raise VolumeError."""
+        if not isinstance(driver := self._driver(volume), IscsiVolumeDriver) or not volume.lun:
+            raise VolumeError(f"{self.machine.host}: volume {volume.id} is not a LUN in an iSCSI pool")
+        return driver
 
     def pools(self) -> tuple[Pool, ...]:
         return tuple(self._pool(driver) for driver in self.drivers.values())

@@ -24,7 +24,7 @@ from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportRow,
 from nova0.mesh.bus import Bus
 from nova0.mesh.errors import Busy, CallTimeout, MeshError, OutcomeUnknown, Unreachable
 from nova0.objects.errors import InstanceNotFound, Stale, VolumeError, VolumeNotFound
-from nova0.objects.volume import Connection, Export, Targets, target_of
+from nova0.objects.volume import Connection, Export, IscsiTarget, Targets, target_of
 from nova0.rpcapi.volume import VolumeAPI
 
 log = logging.getLogger(__name__)
@@ -165,20 +165,23 @@ def deliver(store: Store, bus: Bus, is_down: IsDown, volume_ids: Iterable[str]) 
 
 def _tell(
     store: Store, bus: Bus, is_down: IsDown, volume_id: str, timeout_s: float, policy: retry.RetryPolicy
-) -> tuple[tuple[Export, ...], Targets | None]:
+) -> tuple[tuple[Export, ...], Targets | IscsiTarget | None]:
     """The exports that the volume has now, and where. Raises MeshError."""
     attempts = 0
     while True:
         attempts += 1
         row, exports = store.read(partial(_wanted, volume_id))
-        target = None
+        target: Targets | IscsiTarget | None = None
         if row is not None and row.lun:
             lun_sessions.end_withdrawn(store, bus, is_down, row, timeout_s)
         if row is not None and row.host:
             if is_down(row.host):
                 raise Unreachable(f"{row.host} is down")
             try:
-                target = bus.stub(VolumeAPI, row.host, timeout_s=timeout_s).set_exports(on_the_wire(row), exports)
+                agent = bus.stub(VolumeAPI, row.host, timeout_s=timeout_s)
+                target = agent.set_exports(on_the_wire(row), exports)
+                if row.lun and exports:
+                    target = agent.lun_target(on_the_wire(row))
             except (Stale, Busy, OutcomeUnknown, Unreachable) as error:
                 if policy.is_exhausted(attempts=attempts):
                     raise

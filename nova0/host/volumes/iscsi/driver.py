@@ -18,7 +18,7 @@ from nova0.host.disk.copies import QemuImg, supports
 from nova0.host.volumes import storage_daemon
 from nova0.host.volumes.driver import Machine, VolumeDriver
 from nova0.host.volumes.iscsi import login
-from nova0.objects.errors import DriverError, NotSupported, VolumeError, VolumeNotFound
+from nova0.objects.errors import DriverError, NotSupported, VolumeError
 from nova0.objects.volume import Export, IscsiTarget, Pool, Volume
 from nova0.system import memfd
 from nova0.system.packages import install_hint
@@ -67,8 +67,12 @@ class IscsiVolumeDriver(VolumeDriver):
             trouble = f"pool {self.backend}: {error.message}"
         return Pool(backend=self.backend, driver=self.name, total_gb=0, free_gb=0, shared=self._shared, trouble=trouble)
 
+    def target(self, lun: str) -> IscsiTarget:
+        return IscsiTarget(login=login.read(self.argument), lun=lun)
+
     def lun_size(self, lun: str) -> int:
-        target, deadline = IscsiTarget(login=login.read(self.argument), lun=lun), time.monotonic() + INSPECT_TIMEOUT_S
+        """Log in to the LUN TARGET/NUMBER, and return its size in bytes."""
+        target, deadline = self.target(lun), time.monotonic() + INSPECT_TIMEOUT_S
         name = "json:" + json.dumps({"driver": "raw", "file": login.block_node(target)})
 
         def check() -> None:
@@ -103,10 +107,8 @@ class IscsiVolumeDriver(VolumeDriver):
     def exports(self, volume_id: str) -> tuple[Export, ...]:
         return ()
 
-    def set_exports(self, volume_id: str, exports: tuple[Export, ...]) -> IscsiTarget | None:
-        if (lun := self._volumes[volume_id].lun) is None:
-            raise VolumeNotFound("the volume is not a LUN")
-        return IscsiTarget(login=login.read(self.argument), lun=lun) if exports else None
+    def set_exports(self, volume_id: str, exports: tuple[Export, ...]) -> None:
+        """Do nothing, because the NAS decides who may log in."""
 
     def _refuse(self, *_: object, **__: object) -> NoReturn:
         raise NotSupported("nova0 does not create, copy or change iSCSI LUNs: use the NAS for that")

@@ -20,7 +20,6 @@ from nova0.system.packages import install_hint
 MARGIN_BYTES = 8 * 1024**2
 MAX_DATA_PERCENT, MAX_METADATA_PERCENT = 90, 75
 COMMAND_TIMEOUT_S = 120.0
-_NAME = r"[A-Za-z0-9+_.][A-Za-z0-9+_.-]{0,126}"
 _INCOMPLETE = "nova0:incomplete"
 
 
@@ -54,7 +53,7 @@ class ThinPool:
     def __init__(self, argument: str) -> None:
         """Raise ValueError unless the argument is GROUP/POOL."""
         self.path = argument.removeprefix("/dev/")
-        if not re.fullmatch(f"{_NAME}/{_NAME}", self.path):
+        if not re.fullmatch(r"[\w+.][\w+.-]*/[\w+.][\w+.-]*", self.path, re.ASCII):
             raise ValueError(f"{argument!r} is not the name of a thin pool: use NAME:lvm:VOLUME_GROUP/THIN_POOL")
         self.group = self.path.partition("/")[0]
 
