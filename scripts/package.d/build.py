@@ -72,7 +72,7 @@ def add_program(root: Path, wheel: Path, release: str, arch: str) -> None:
         *(sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile"),
         *("--root-user-action=ignore", "--only-binary=:all:", f"--python-version=3.{minor}", f"--target={packages}"),
         *(f"--platform={platform}_{machine}" for platform in platforms),
-        f"{wheel}[postgresql,s3]",
+        f"{wheel}[openstack,postgresql,s3]",
     )
     shutil.rmtree(packages / "bin")
     for origin in packages.glob("*.dist-info/direct_url.json"):  # It names the temporary directory.

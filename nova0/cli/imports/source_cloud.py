@@ -30,7 +30,7 @@ class SourceCloud(Cloud):
             from openstack.config import OpenStackConfig
             from openstack.connection import Connection
         except ImportError:
-            raise Failure("--from-cloud needs openstacksdk: run `pip install 'nova0[openstack]'`") from None
+            raise Failure(f"--from-cloud needs a library: run `{sys.executable} -m pip install openstacksdk`") from None
         try:
             super().__init__(clouds.find(name), name)
         except NoClient:
