@@ -43,6 +43,7 @@ nav:
       - how-to/instant-servers.md
       - how-to/from-incus.md
       - how-to/from-other-hypervisors.md
+      - how-to/from-openstack.md
       - how-to/images.md
       - how-to/install-from-iso.md
       - how-to/image-stores.md

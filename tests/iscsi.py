@@ -1,4 +1,4 @@
-"""Runs a real iSCSI target, tgt, with one file as its LUN. It needs root."""
+"""Runs a real iSCSI target, tgt, with one file as its LUN."""
 
 import os
 import subprocess
@@ -19,7 +19,7 @@ class Nas:
 
     def __init__(self, directory, host="127.0.0.1", inside=()):
         self.disk, self.settings, self.portal = directory / "lun", directory / "nas.conf", f"{host}:{free_port()}"
-        self._inside, self._environment = inside, {**os.environ, "TGT_IPC_SOCKET": str(directory / "tgt")}
+        self._inside, self._environment = inside, {**os.environ, "TGT_IPC_SOCKET": "tgt"}
         self.disk.write_bytes(b"\x05" * 512)
         os.truncate(self.disk, 1500 << 20)
         self.settings.touch(0o600)
@@ -28,7 +28,9 @@ class Nas:
 
     def start(self):
         command = [*self._inside, PROGRAMS / "tgtd", "--foreground", "--iscsi", f"portal={self.portal}"]
-        self._process = subprocess.Popen(command, env=self._environment, stderr=subprocess.DEVNULL)
+        self._process = subprocess.Popen(
+            command, cwd=self.disk.parent, env=self._environment, stderr=subprocess.DEVNULL
+        )
         wait_until(lambda: self._admin("target", "new", "--targetname", TARGET, check=False).returncode == 0)
         self._admin("logicalunit", "new", "--lun=1", f"--backing-store={self.disk}")
         self._admin("account", "new", "--user=nova0", f"--password={SECRET}")
@@ -45,4 +47,6 @@ class Nas:
     def _admin(self, mode, operation, *words, check=True):
         target = [] if (mode, operation) == ("account", "new") else ["--tid=1"]
         command = [PROGRAMS / "tgtadm", "--lld=iscsi", f"--mode={mode}", f"--op={operation}", *target, *words]
-        return subprocess.run(command, env=self._environment, capture_output=True, text=True, check=check)
+        return subprocess.run(
+            command, cwd=self.disk.parent, env=self._environment, capture_output=True, text=True, check=check
+        )

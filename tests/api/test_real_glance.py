@@ -79,12 +79,14 @@ def contents(image):
 
 
 @pytest.mark.parametrize("client", ["openstack", "glance"])
+@pytest.mark.covers("S093")
 def test_a_stock_client_imports_with_glance_download(lab, client):
     image, message = imported(lab, source := original(lab, client), client)
     assert (contents(image), message) == (contents(source), "")
 
 
 @pytest.mark.parametrize("name", ["Debian 12", "debian:12"])
+@pytest.mark.covers("S232")
 def test_image_add_copies_an_image_from_which_a_server_boots(lab, name):
     source = original(lab, name)
     assert contents(json.loads(add(lab, name).stdout)) == contents(source)

@@ -25,6 +25,7 @@ from nova0.cli import compat, main
 from tests.compat.interface import Interface
 from tests.compat.listing import REPO
 from tests.compat.machine import Machine
+from tests.iscsi import LUN, Nas
 from tests.ports import free_port
 from tests.waiting import wait_until
 
@@ -131,8 +132,11 @@ def run_everything(cli: Scenario) -> None:
     """Run every command that has --json, in an order in which each finds something to show."""
     second = Machine(cli.controller.folder.with_name("lab2"))
     Path("token").write_text(cli.json("token")["token"])
-    second.run("join", "--token-file", os.path.abspath("token"), "--fake", "--daemon", "--host", second.name)
-    wait_until(lambda: cli.run("manage service list").count("enabled") >= 2, "the second host has registered")
+    with contextlib.closing(Nas(Path.cwd())) as nas:
+        words = ("--token-file", os.path.abspath("token"), "--fake", "--daemon", "--host", second.name)
+        second.run("join", *words, NOVA0_VOLUME_BACKENDS=f"auto,nas:iscsi:{nas.settings}")
+        wait_until(lambda: cli.run("manage service list").count("enabled") >= 2, "the second host has registered")
+        cli.each(f"volume manage media nas {LUN}\nvolume unmanage media")
     _servers(cli)
     _shares(cli)
     _volumes(cli)

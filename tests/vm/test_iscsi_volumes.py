@@ -46,6 +46,7 @@ def test_the_openstack_client_manages_and_unmanages_a_lun(cloud):
     assert not cloud.sql("SELECT id FROM volume")
 
 
+@pytest.mark.covers("S254")
 def test_a_guest_loses_no_write_through_migrations_a_nas_restart_and_a_database_restore(cloud, tmp_path):
     cloud.nova0("launch", "tiny", "one", "--flavor", "small")
     cloud.nova0("backup", str(tmp_path / "before.tar"))

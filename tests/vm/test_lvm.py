@@ -17,5 +17,6 @@ def test_the_driver_passes_the_contract_and_the_kill_test_on_a_thin_pool():
     assert subprocess.run([FRESH, "--vm", "--before", before, *command], check=False).returncode == 0
 
 
+@pytest.mark.covers("S254")
 def test_a_guest_keeps_its_writes_through_kills_a_reboot_a_backup_and_a_migration():
     assert subprocess.run([FRESH, "--vm", "--before", PREPARE, "tests/vm/debian13_lvm.sh"], check=False).returncode == 0
