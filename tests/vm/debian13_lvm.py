@@ -14,7 +14,6 @@ from nova0.objects.errors import NoSpace, VolumeError
 from tests.unit.volumes.conftest import lab, lab_kind  # noqa: F401
 from tests.unit.volumes.driver_contract import BytesContract, DriverContract, captured
 from tests.unit.volumes.storage_lab import an_export, does, new_id
-from tests.unit.volumes.test_serving import write, write_through_kills  # noqa: F401
 from tests.vm.hosts import run
 from tests.waiting import wait_until
 
@@ -57,11 +56,6 @@ def trouble(lab):
 
 class TestContract(DriverContract, BytesContract):
     pass
-
-
-@pytest.mark.parametrize("multiattach", [False, True], ids=["relay", "qemu"])
-def test_no_acknowledged_write_is_lost_in_a_hundred_kills(lab, write, multiattach):
-    write_through_kills(lab, write, 100, multiattach, within_s=120)
 
 
 def test_only_tagged_logical_volumes_are_removed(lab):

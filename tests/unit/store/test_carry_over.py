@@ -180,7 +180,7 @@ FROM_THE_HOST = {
     InstanceRow: "id uuid generation project_id user_id reservation_id created_at user_data encrypted_password "
     "vm_state task_state power_state host node availability_zone updated_at",
     VolumeRow: "id project_id user_id size_gb status type_id multiattach zone host backend "
-    "generation name_id updated_at",
+    "generation name_id lun lun_sessions updated_at",
 }
 # These describe work in progress, statistics, or a server that has no guest on a host of this cloud.
 NOT_ADOPTED = {

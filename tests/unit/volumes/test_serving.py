@@ -90,27 +90,22 @@ def listed(lab, host: str, target) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, capture_output=True, text=True, timeout=30)
 
 
-def write_through_kills(lab, write, kills, multiattach, within_s=5):
-    """Kill the daemon of a new volume under a writer, and verify every acknowledged write."""
+@pytest.mark.parametrize("multiattach", [False, True], ids=["relay", "qemu"])
+@pytest.mark.parametrize("kills", [3, pytest.param(100, marks=pytest.mark.long)])
+def test_every_acknowledged_write_is_found_after_its_daemon_was_killed(lab, write, kills, multiattach):
     seed = int(os.environ.get("NOVA0_SEED", random.randrange(1 << 32)))
     print(f"NOVA0_SEED={seed}")
     chance, volume = random.Random(seed), lab.create()
     lab.host("lab1")
     writer = write(lab.connect(*lab.export(volume, an_export("lab1")), multiattach=multiattach))
     for _ in range(kills):
-        writer.goes_on(chance.randrange(1, 20), within_s=within_s)
+        writer.goes_on(chance.randrange(1, 20), within_s=5)
         gevent.sleep(chance.random() / 200)
         lab.kill_daemons()
     writer.goes_on()
     writer.end()
     writer.is_found_in(lab.attach(volume, "lab2"))
     lab.export(volume)
-
-
-@pytest.mark.parametrize("multiattach", [False, True], ids=["relay", "qemu"])
-@pytest.mark.parametrize("kills", [3, pytest.param(100, marks=pytest.mark.long)])
-def test_every_acknowledged_write_is_found_after_its_daemon_was_killed(lab, write, kills, multiattach):
-    write_through_kills(lab, write, kills, multiattach)
     (disk,) = lab.directory.rglob("disk.qcow2")
     checked = json.loads(subprocess.run(["qemu-img", "check", "--output=json", disk], capture_output=True).stdout)
     assert not checked.get("corruptions") and not checked["check-errors"]
