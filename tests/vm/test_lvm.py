@@ -15,7 +15,7 @@ from tests.vm.test_three_hosts import Lab
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.root, pytest.mark.long, pytest.mark.timeout(7200)]
-PYTHON = "/opt/nova0-demo/venv/bin/python"
+PYTHON, PIP = "/opt/nova0-demo/venv/bin/python", "/opt/nova0-demo/venv/bin/pip"
 SLOWLY = {"timeout_s": 1200, "interval_s": 3}
 SETUP = """
     mkdir -p /etc/nova0
@@ -38,7 +38,7 @@ def box(switch, tmp_path_factory):
     connect, address = connect_options(switch)
     before = (
         f"scripts/demo --prepare && {INSTALL} lvm2 thin-provisioning-tools openssh-server && {address} && "
-        f"{PYTHON} -m pip install -qe '.[test]' && {PYTHON} -m compileall -q nova0 agents && "
+        f"{PIP} install -qe '.[test]' && {PYTHON} -m compileall -q nova0 agents && "
         "install -D /srv/key.pub /root/.ssh/authorized_keys"
     )
     idle = ["sh", "-c", "rmdir /etc/nova0-fresh/running; sleep infinity"]  # The machine may then be reset.
@@ -56,7 +56,8 @@ def box(switch, tmp_path_factory):
             yield shell
             assert 'apparmor="DENIED"' not in shell("dmesg")
         finally:
-            os.killpg(machine.pid, signal.SIGTERM)
+            if machine.poll() is None:
+                os.killpg(machine.pid, signal.SIGTERM)
 
 
 class TestCloud:
