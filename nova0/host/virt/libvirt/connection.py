@@ -65,6 +65,7 @@ class Connection:
         self.host, self._uri, self._opened = host, uri, opened
         self.daemon = OwnDaemon(host, state_dir)
         self._conn: Any = None
+        self._opened_uri = ""
         self._lock = RLock()
         self._closed = False
         self._refused = ""  # why it could not be opened again
@@ -85,7 +86,7 @@ class Connection:
                     _, trouble = threads.offload(_attempt, self._prepare, conn)
                 if trouble is not None:
                     raise DriverError(f"{self.host}: cannot connect to libvirt at {uri}: {trouble}: {_remedy()}")
-                self._conn, self._refused = conn, ""
+                self._conn, self._refused, self._opened_uri = conn, "", uri
 
     def close(self) -> None:
         self._closed = True
@@ -113,6 +114,15 @@ class Connection:
             LOG.warning("%s: the connection to libvirt was lost (%s); reconnecting", self.host, error)
             self._drop(conn)
         raise AssertionError("unreachable")
+
+    def read(self, step: str, work: Callable[[Any], T]) -> T:
+        """Do what `call` does, on a temporary connection over which libvirt refuses every change."""
+
+        def on_read_only(conn: Any) -> T:
+            with contextlib.closing(_open(self._opened_uri, read_only=True)) as reader:
+                return work(reader)
+
+        return self.call(step, on_read_only)
 
     def _prepare(self, conn: Any) -> None:
         """On a real thread, for each new connection: events, and word when it breaks."""
@@ -226,9 +236,9 @@ def _attempt(work: Callable[..., T], *arguments: Any) -> tuple[T, None] | tuple[
         return None, error
 
 
-def _open(uri: str) -> Any:
+def _open(uri: str, read_only: bool = False) -> Any:
     """On a real thread, where nothing is logged: log handlers belong to the loop."""
-    conn = libvirt.open(uri)
+    conn = libvirt.openReadOnly(uri) if read_only else libvirt.open(uri)
     with contextlib.suppress(libvirt.libvirtError):  # a driver without a daemon has nothing to keep alive
         conn.setKeepAlive(KEEPALIVE_S, KEEPALIVE_MISSES)
     return conn

@@ -427,10 +427,11 @@ class LibvirtDriver(Driver):
         self.on_guest("interrupting", uuid, lambda domain: domain.injectNMI())
 
     def diagnostics(self, uuid: str) -> Diagnostics:
-        return self.on_guest("inspecting", uuid, lambda domain: counters.read(domain, self._opened().virt_type))
+        read = partial(counters.read, virt_type=self._opened().virt_type)
+        return self.on_guest("inspecting", uuid, read, read_only=True)
 
     def counters(self) -> dict[str, GuestCounters]:
-        return self._call("reading the guests' counters", counters.of_all)
+        return self._call("reading the guests' counters", counters.of_all, read_only=True)
 
     def remove(self, uuid: str) -> None:
         def work(conn: Any) -> str | None:
@@ -563,9 +564,9 @@ class LibvirtDriver(Driver):
         if self._events is not None:
             self._events.subscribe(conn)
 
-    def _call(self, step: str, work: Callable[[Any], T]) -> T:
+    def _call(self, step: str, work: Callable[[Any], T], *, read_only: bool = False) -> T:
         with self._errors_of(step):
-            return self.connection.call(step, work)
+            return (self.connection.read if read_only else self.connection.call)(step, work)
 
     @contextmanager
     def _errors_of(self, step: str) -> Iterator[None]:
@@ -577,7 +578,7 @@ class LibvirtDriver(Driver):
                 raise
             raise type(error)(f"{self.host}: {step}: {error.message}") from error
 
-    def on_guest(self, doing: str, uuid: str, work: Callable[[Any], T]) -> T:
+    def on_guest(self, doing: str, uuid: str, work: Callable[[Any], T], *, read_only: bool = False) -> T:
         """`work(domain)` on a real thread, if the guest is there and ours."""
 
         def find_and_work(conn: Any) -> T:
@@ -586,7 +587,7 @@ class LibvirtDriver(Driver):
                 raise InstanceNotFound(f"{self.host}: {doing} guest {uuid}: the guest was not found on this host")
             return work(domain)
 
-        return self._call(f"{doing} guest {uuid}", find_and_work)
+        return self._call(f"{doing} guest {uuid}", find_and_work, read_only=read_only)
 
     def _about(self, domain: Any) -> dict[str, str] | None:
         return lookup.about(domain, self.cluster_id)
