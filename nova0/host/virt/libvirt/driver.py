@@ -6,26 +6,24 @@ Only what the contract asks; XML, connection, events, capacity and disks are in 
 from __future__ import annotations
 
 import platform
-import shutil
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, nullcontext, suppress
+from collections.abc import Callable
+from contextlib import nullcontext, suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
-from gevent.lock import BoundedSemaphore, RLock
+from gevent.lock import RLock
 from msgspec.structs import replace
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
 from nova0.drivers.findings import OK, Finding, Look, refusal
-from nova0.host.disk import copies, file_server, ownership
-from nova0.host.disk.ownership import Owner
+from nova0.host.disk import ownership
 from nova0.host.image import cache
 from nova0.host.shares import sources
 from nova0.host.virt import qemu_watchdog
 from nova0.host.virt.clones import GuestClones
-from nova0.host.virt.driver import Driver, Found, GuestDisks
+from nova0.host.virt.driver import Driver, GuestDisks
 from nova0.host.virt.libvirt import (
     apparmor,
     capacity,
@@ -58,6 +56,7 @@ from nova0.host.virt.libvirt.domain import (
 from nova0.host.virt.libvirt.domain.consoles import DomainConsoles
 from nova0.host.virt.libvirt.domain.snapshots import InternalSnapshots
 from nova0.host.virt.libvirt.domain.volumes import DomainVolumes
+from nova0.host.virt.libvirt.domain_driver import DomainDriver
 from nova0.host.virt.libvirt.domain_state import STOPPED
 from nova0.host.virt.libvirt.events import Events
 from nova0.host.virt.libvirt.library import libvirt
@@ -69,8 +68,8 @@ from nova0.objects.backup import Bitmaps
 from nova0.objects.capabilities import SOCKET, Capabilities, Operation
 from nova0.objects.devices import FirmwareState
 from nova0.objects.diagnostics import Diagnostics, GuestCounters
-from nova0.objects.errors import DriverError, ImageUnusable, InstanceNotFound, NoSpace
-from nova0.objects.host import HostState, Trouble
+from nova0.objects.errors import DriverError
+from nova0.objects.host import HostState
 from nova0.objects.instance import Instance
 from nova0.objects.network.topology import Port
 from nova0.objects.numa import wanted as numa_wanted
@@ -79,7 +78,6 @@ from nova0.objects.states import PowerState
 from nova0.system import threads
 from nova0.system.packages import install_hint
 
-T = TypeVar("T")
 NOT_OFFERED = "libvirt cannot use KVM; emulating (let QEMU's user open /dev/kvm, then restart libvirt and nova0)"
 
 declare(
@@ -108,7 +106,7 @@ declare(
 )
 
 
-class LibvirtDriver(Driver):
+class LibvirtDriver(DomainDriver):
     """`state_dir` holds instances/<uuid>/, nova0's own libvirtd (where one is needed) and the KVM answer.
     Arguments left None come from the options of the group libvirt."""
 
@@ -142,13 +140,9 @@ class LibvirtDriver(Driver):
         self._dedicated = numa.cpu_set(CONF.libvirt.cpu_dedicated_set)
         self._pci = pci_options.load()
         self._placing = RLock()  # two guests at once would find the same processors or PCI devices free
-        self._slow = BoundedSemaphore(3)  # for calls that a guest can drag out: libvirtd takes five at a time
         self._sent_freeze: dict[str, bool] = {}
         self.notes: list[str] = []
         self._capabilities: guest_xml.HostCapabilities | None = None
-        self._owner = ownership.ours()
-        self._ours: set[str] = set()  # uuids seen as ours; which of libvirt's events are for us
-        self._events: Events | None = None
         self._clones: GuestClones | None = None
         self._uri = CONF.libvirt.connection_uri if connection_uri is None else connection_uri
         self._apparmor = apparmor.Rules(state_dir, cache.configured_directory(state_dir))
@@ -231,10 +225,7 @@ class LibvirtDriver(Driver):
 
     def close(self) -> None:
         self._capabilities = None
-        self.connection.close()
-        if self._events is not None:
-            self._events.close()
-            self._events = None
+        super().close()
 
     def host_state(self) -> HostState:
         virt_type = self._opened().virt_type
@@ -254,15 +245,8 @@ class LibvirtDriver(Driver):
 
     def define(self, instance: Instance, disks: GuestDisks) -> None:
         step = f"defining {instance.domain_name}"
-        known = self._call(step, lambda conn: lookup.by_uuid(conn, instance.uuid))
-        if known is not None:
-            about = self._call(step, lambda conn: self._about(known))
-            if about is None:
-                raise DriverError(
-                    f"{self.host}: {step}: libvirt has a guest {instance.uuid} that does not belong to this cluster"
-                )
-            if self._call(step, lambda conn: known.state()[0]) not in STOPPED:
-                return
+        if self._is_running(step, instance.uuid):
+            return
         with self._errors_of(step):
             devices = assignment.wanted(instance, self._pci)
             if self.connection.uses_own and any(one.kind == USB for one in instance.shares):
@@ -306,34 +290,13 @@ class LibvirtDriver(Driver):
     def shut_down(self, uuid: str) -> None:
         self.on_guest("shutting down", uuid, power.shut_down)
 
-    def cut_power(self, uuid: str) -> None:
-        self.on_guest("powering off", uuid, power.cut)
-
-    def reset(self, uuid: str) -> None:
-        self.cut_power(uuid)
-        self.start(uuid)
-
-    def pause(self, uuid: str) -> None:
-        self.on_guest("pausing", uuid, power.pause)
-
-    def unpause(self, uuid: str) -> None:
-        self.on_guest("unpausing", uuid, power.unpause)
-
     def suspend(self, uuid: str) -> None:
         with self._slow:
             self.on_guest("suspending", uuid, power.suspend)
 
-    def export_disk(self, instance: Instance, disk: Path, target: Path, check: Callable[[], None]) -> None:
+    def _export_running(self, instance: Instance, disk: Path, target: Path, check: Callable[[], None]) -> None:
         on_domain = partial(self.on_guest, "copying the disk of", instance.uuid)
-        with self._errors_of(f"copying the disk of guest {instance.uuid}"):
-            if on_domain(lambda domain: domain.isActive()):
-                backup.copy(
-                    on_domain, self._slow, target, self._owner, instance.image_says("os_require_quiesce"), check
-                )
-            else:
-                file_server.call(Path.stat, disk)  # one that is gone is not made
-                self._owner.file(disk)
-                copies.flatten(disk, target, self._owner, check)
+        backup.copy(on_domain, self._slow, target, self._owner, instance.image_says("os_require_quiesce"), check)
 
     def capture_disks(
         self,
@@ -353,10 +316,6 @@ class LibvirtDriver(Driver):
     def abort_export(self, uuid: str) -> None:
         with self._slow:
             self.on_guest("aborting the disk copy of", uuid, backup.abort)
-
-    def grow_disk(self, copy: Path, size_gb: int) -> None:
-        with self._errors_of("importing a disk"):
-            copies.grow(copy, size_gb, self._owner)
 
     def extend_root_disk(self, uuid: str, disk: Path, size_gb: int) -> None:
         on_domain = partial(self.on_guest, "extending the root disk of", uuid)
@@ -410,9 +369,6 @@ class LibvirtDriver(Driver):
             "attaching an interface to", instance.uuid, lambda domain: interfaces.attach(domain, port.mac, element)
         )
 
-    def detach_interface(self, uuid: str, port: Port) -> None:
-        self.on_guest("detaching an interface from", uuid, lambda domain: interfaces.detach(domain, port.mac))
-
     def change_cdrom(self, instance: Instance, medium: Path | None) -> None:
         with self._slow:
             self.on_guest("changing the CD of", instance.uuid, lambda domain: cdrom.change(domain, medium))
@@ -433,29 +389,15 @@ class LibvirtDriver(Driver):
     def counters(self) -> dict[str, GuestCounters]:
         return self._call("reading the guests' counters", counters.of_all, read_only=True)
 
-    def remove(self, uuid: str) -> None:
-        def work(conn: Any) -> str | None:
-            domain = lookup.by_uuid(conn, uuid)
-            about = self._about(domain) if domain is not None else None
-            if domain is None or about is None:
-                return None
-            power.cut(domain)
-            domain.undefineFlags(
-                libvirt.VIR_DOMAIN_UNDEFINE_MANAGED_SAVE
-                | libvirt.VIR_DOMAIN_UNDEFINE_SNAPSHOTS_METADATA
-                | libvirt.VIR_DOMAIN_UNDEFINE_CHECKPOINTS_METADATA
-                | libvirt.VIR_DOMAIN_UNDEFINE_NVRAM
-            )
-            (self.connection.daemon.logs / "qemu" / f"{domain.name()}.log").unlink(missing_ok=True)
-            return about.get("directory")
-
-        directory = self._call(f"removing guest {uuid}", work)
-        for path in {Path(directory or self._directory(uuid)), self._directory(uuid)}:
-            if path.name == uuid:  # never anything but a directory that is one guest's
-                threads.offload(shutil.rmtree, path, ignore_errors=True)
-        if directory is not None:  # Otherwise the TPM may be that of another cluster's guest.
-            threads.offload(self._tpm_states(uuid).drop_all)
-        self._ours.discard(uuid)
+    def _undefine(self, domain: Any) -> None:
+        domain.undefineFlags(
+            libvirt.VIR_DOMAIN_UNDEFINE_MANAGED_SAVE
+            | libvirt.VIR_DOMAIN_UNDEFINE_SNAPSHOTS_METADATA
+            | libvirt.VIR_DOMAIN_UNDEFINE_CHECKPOINTS_METADATA
+            | libvirt.VIR_DOMAIN_UNDEFINE_NVRAM
+        )
+        (self.connection.daemon.logs / "qemu" / f"{domain.name()}.log").unlink(missing_ok=True)
+        self._tpm_states(domain.UUIDString()).drop_all()
 
     def intact(self, uuid: str) -> bool:
         return (self._directory(uuid) / guest_xml.CONSOLE_LOG).exists() and self._has_screen(uuid)
@@ -494,27 +436,6 @@ class LibvirtDriver(Driver):
     def tend(self) -> None:
         self.connection.tend()
 
-    def troubles(self) -> list[Trouble]:
-        return self.connection.troubles()
-
-    def find(self, uuid: str) -> Found | None:
-        def work(conn: Any) -> Found | None:
-            domain = lookup.by_uuid(conn, uuid)
-            return self._found(domain) if domain is not None else None
-
-        return self._call(f"looking for guest {uuid}", work)
-
-    def found(self) -> list[Found]:
-        every = self._call("listing guests", lambda conn: [self._found(domain) for domain in conn.listAllDomains()])
-        ours = [guest for guest in every if guest is not None]
-        self._ours.update(guest.uuid for guest in ours)
-        return ours
-
-    def console_log(self, uuid: str, most_bytes: int) -> bytes:
-        about: dict[str, str] = self.on_guest("reading the console of", uuid, lambda domain: self._about(domain) or {})
-        directory = Path(about.get("directory") or self._directory(uuid))
-        return threads.offload(console_log.tail, directory / guest_xml.CONSOLE_LOG, most_bytes)
-
     def sweep(self) -> list[str]:
         if self._capabilities is None:
             self.open()
@@ -525,9 +446,6 @@ class LibvirtDriver(Driver):
             self.connection.daemon.stop()
             removed.append("nova0's own libvirtd")
         return removed
-
-    def owner(self) -> Owner:
-        return self._owner
 
     def _screen(self, domain: Any, uuid: str) -> Path:
         about = self._about(domain) or {}
@@ -552,45 +470,7 @@ class LibvirtDriver(Driver):
                     f"{self.host}: cannot set up the files of guest {uuid}: {error}: check {folder}"
                 ) from error
 
-    def _directory(self, uuid: str) -> Path:
-        return self.state_dir / "instances" / uuid
-
     def _opened(self) -> guest_xml.HostCapabilities:
         if self._capabilities is None:
             raise DriverError(f"{self.host}: the libvirt driver is not open")
         return self._capabilities
-
-    def _subscribe(self, conn: Any) -> None:
-        if self._events is not None:
-            self._events.subscribe(conn)
-
-    def _call(self, step: str, work: Callable[[Any], T], *, read_only: bool = False) -> T:
-        with self._errors_of(step):
-            return (self.connection.read if read_only else self.connection.call)(step, work)
-
-    @contextmanager
-    def _errors_of(self, step: str) -> Iterator[None]:
-        """Give host and step to errors that have none."""
-        try:
-            yield
-        except (DriverError, ImageUnusable, NoSpace) as error:
-            if error.message.startswith(f"{self.host}: "):
-                raise
-            raise type(error)(f"{self.host}: {step}: {error.message}") from error
-
-    def on_guest(self, doing: str, uuid: str, work: Callable[[Any], T], *, read_only: bool = False) -> T:
-        """`work(domain)` on a real thread, if the guest is there and ours."""
-
-        def find_and_work(conn: Any) -> T:
-            domain = lookup.by_uuid(conn, uuid)
-            if domain is None or self._about(domain) is None:
-                raise InstanceNotFound(f"{self.host}: {doing} guest {uuid}: the guest was not found on this host")
-            return work(domain)
-
-        return self._call(f"{doing} guest {uuid}", find_and_work, read_only=read_only)
-
-    def _about(self, domain: Any) -> dict[str, str] | None:
-        return lookup.about(domain, self.cluster_id)
-
-    def _found(self, domain: Any) -> Found | None:
-        return lookup.found(domain, self.cluster_id, self.state_dir / "instances")

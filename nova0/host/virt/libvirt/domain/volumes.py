@@ -52,12 +52,15 @@ class DomainVolumes(GuestVolumes):
             for live in (True, False) if domain.isActive() else (False,):
                 if volume.attachment_id not in _of(domain, live=live):
                     devices = ET.fromstring(domain.XMLDesc()).findall("devices")[0]  # noqa: S314  libvirt's own
-                    disk = guest_xml.volume_disk(volume, source, devices)
-                    platform_xml.add_drive_address(disk, devices)
-                    domain.attachDeviceFlags(_text(disk), _flags(live))
+                    domain.attachDeviceFlags(_text(self._disk(volume, source, devices)), _flags(live))
 
         with self.slow:
             self.on_guest(f"attaching volume {volume.volume_id} to", uuid, work)
+
+    def _disk(self, volume: AttachedVolume, source: VolumeSource, devices: ET.Element) -> ET.Element:
+        disk = guest_xml.volume_disk(volume, source, devices)
+        platform_xml.add_drive_address(disk, devices)
+        return disk
 
     def detach(self, uuid: str, attachment_id: str, check: Callable[[], None]) -> None:
         until = time.monotonic() + LET_GO_S
