@@ -95,6 +95,17 @@ UNIT
         qemu="$qemu FAKETIME_DONT_FAKE_MONOTONIC=0 FAKETIME_DISABLE_SHM=1"
         qemu="$qemu $emulator/qemu/usr/bin/qemu-system-x86_64 -cpu max,la57=off -smp 1"
     fi
+    image=/vmlinuz modules=/initrd.img
+    if [ -n "$xen" ]; then
+        # With the CPU model max, programs in PV guests can crash. Xen polls its serial port, whose IRQ ttyS2 needs.
+        gzip -dc "$root"/boot/xen-*-amd64.gz > "$root$files/xen"
+        kernel="$kernel console=hvc0 modprobe.blacklist=xen_netfront" # Debian's Xen service would add a second NIC.
+        kernel="$kernel tsc=reliable" # Otherwise each reading of the clock is a system call, which is very slow here.
+        kernel="$kernel systemd.getty_auto=no init_on_alloc=0"
+        qemu="qemu-system-x86_64 -cpu Nehalem -smp 1" # Two CPUs wait for each other at every page table change.
+        image=$files/xen modules="/vmlinuz $kernel,/initrd.img"
+        kernel="console=com1 com1=115200,8n1,0x3f8,0 dom0_mem=1536M,max:1536M spec-ctrl=no,eager-fpu no_timer_check"
+    fi
     network="unshare --net" nic=user,restrict=on
     if [ -n "$netns" ]; then network="nsenter --net=/run/netns/$netns" nic=tap,ifname=vm0,script=no,downscript=no; fi
     $network unshare --mount --pid --fork --kill-child=KILL --mount-proc="$root/proc" sh -c \
@@ -103,7 +114,7 @@ UNIT
         -nic "$nic,model=virtio-net-pci" -device virtio-rng-pci \
         -drive "file=$files/disk.raw,format=raw,if=virtio,cache=unsafe" \
         -serial "file:$files/console.log" -serial stdio -serial "file:$files/code" \
-        -kernel /vmlinuz -initrd /initrd.img -append "$kernel" < /dev/null
+        -kernel "$image" -initrd "$modules" -append "$kernel" < /dev/null
     result=$(tr -dc 0-9 < "$root$files/code")
     if [ -z "$result" ]; then
         tail -n 30 "$root$files/console.log" >&2
