@@ -104,6 +104,7 @@ setup(
             "redfish=nova0.host.virt.redfish.driver:RedfishDriver",
             "uml=nova0.host.virt.uml.driver:UmlDriver",
             "vmware=nova0.host.virt.vmware.driver:VMwareDriver",
+            "xen=nova0.host.virt.xen.driver:XenDriver",
         ],
     },
 )

@@ -15,14 +15,14 @@ from nova0.objects.fields import Word
 from nova0.objects.instance import GuestSpec
 
 MAX_DRIVERS = 8  # On one host.
-VM, CONTAINER, UML = "hvm", "exe", "uml"  # These are the values of the image property hw_vm_mode.
+VM, CONTAINER, UML, XEN = "hvm", "exe", "uml", "xen"  # These are the values of the image property hw_vm_mode.
 TAP, VETH, EXTERNAL = "tap", "veth", "external"  # An external port has no device on the agent's machine.
 SOCKET, NO_VOLUMES = "socket", "none"
 MOUNT = "mount"  # The host mounts the file system of a volume, which therefore cannot be a root disk or be shared.
 # Nova accepts these former names of the modes.
-_MODE_ALIASES = {"hv": VM, "baremetal": VM, "pv": "xen"}
+_MODE_ALIASES = {"hv": VM, "baremetal": VM, "pv": XEN}
 _ACRONYMS = ("cd", "vnc", "numa", "pci", "usb", "oci")
-_MODE_NAMES = {VM: "virtual machines", CONTAINER: "containers", UML: "User-Mode Linux guests"}
+_MODE_NAMES = {VM: "virtual machines", CONTAINER: "containers", UML: "User-Mode Linux guests", XEN: "Xen PV guests"}
 
 
 class Operation(StrEnum):
@@ -79,6 +79,11 @@ class Capabilities(msgspec.Struct, frozen=True, kw_only=True):
     volume_kind: Word = NO_VOLUMES
     operations: Annotated[tuple[Word, ...], Meta(max_length=256)] = ()
     whole_nodes: bool = False  # Each server occupies a physical machine, which its flavor requests by resource class.
+
+    @property
+    def shares_volumes(self) -> bool:
+        """Return whether a guest may have a multiattach volume, which its host must not cache."""
+        return self.volume_kind != MOUNT and self.vm_mode != XEN
 
     def traits(self) -> set[str]:
         """Return the standard Placement traits that follow from the declaration."""

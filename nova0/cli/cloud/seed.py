@@ -29,30 +29,35 @@ FAKE_IMAGE_BYTES = 64 * 1024
 Say = Callable[[str], None]
 
 
-def image(admin: Cloud, folder: Path, fake: bool, say: Say, *, as_is: bool = False) -> None:
+def image(
+    admin: Cloud, folder: Path, fake: bool, say: Say, *, as_is: bool = False, name: str = IMAGE, xen: bool = False
+) -> None:
     """The public image `tiny`: built if absent, or for the fake driver a few zeroes. Raises what the builder
     raises (CannotBuild, with a remedy). With `as_is`, the files in `folder` are uploaded even if they are outdated."""
-    if any(found["status"] == "active" for found in admin.pages("image", "/images", "images", name=IMAGE)):
+    if any(found["status"] == "active" for found in admin.pages("image", "/images", "images", name=name)):
         return
-    for left in list(admin.pages("image", "/images", "images", name=IMAGE)):
+    for left in list(admin.pages("image", "/images", "images", name=name)):
         if left.get(SEEDED) == "yes":  # an upload of ours that was cut short
             admin.delete("image", f"/images/{left['id']}")
     if fake:
-        upload(admin, IMAGE, "raw", "bare", bytes(FAKE_IMAGE_BYTES), {"os_distro": "nova0-fake"})
+        upload(admin, name, "raw", "bare", bytes(FAKE_IMAGE_BYTES), {"os_distro": "nova0-fake"})
         return
     if not as_is and (PACKAGED_TINY / "tiny.json").exists():
         folder, as_is = PACKAGED_TINY, True
     manifest = json.loads((folder / "tiny.json").read_text()) if as_is else _built(folder, say)
     say("uploading")
     properties = dict(manifest["properties"])
+    if xen:  # The other properties describe QEMU's devices.
+        properties = {key: properties[key] for key in ("os_distro", "os_command_line", "architecture")}
+        properties["hw_vm_mode"] = "xen"
     for part in ("kernel", "ramdisk"):
         entry = manifest[part]
         properties[f"{part}_id"] = upload(
-            admin, f"{IMAGE}-{part}", entry["disk_format"], entry["container_format"], folder / entry["file"], {}
+            admin, f"{name}-{part}", entry["disk_format"], entry["container_format"], folder / entry["file"], {}
         )
     disk = manifest["disk"]
     properties.update(min_ram=manifest.get("min_ram_mb", 0), min_disk=manifest.get("min_disk_gb", 0))
-    upload(admin, IMAGE, disk["disk_format"], disk["container_format"], folder / disk["file"], properties)
+    upload(admin, name, disk["disk_format"], disk["container_format"], folder / disk["file"], properties)
 
 
 def root_filesystem(admin: Cloud, vm_mode: str, progress: Progress) -> None:

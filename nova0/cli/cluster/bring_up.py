@@ -210,7 +210,11 @@ def _seed(role: Role, state_path: Path, demo: Cloud, admin_entry: dict[str, Any]
             seed.root_filesystem(admin, mode, progress)
         else:
             seed.image(
-                admin, state_path / "build/tiny", role.is_simulated(), lambda line: progress.stage("image", line)
+                admin,
+                state_path / "build/tiny",
+                role.is_simulated(),
+                lambda line: progress.stage("image", line),
+                xen=mode == "xen",
             )
     except Exception as error:  # Without a network or apt, the cloud is up all the same.
         if isinstance(error, Failure) and not isinstance(error, built_images.BuildFailure):

@@ -5,7 +5,7 @@ build does not need root. `debian` is a full Debian system with cloud-init, sshd
 Its disk grows to the flavor's size. Building it takes a few minutes and requires root and the mmdebstrap package.
 
 --container builds a root file system for the lxc driver, named tiny-container or debian-container. --uml builds
-tiny-uml for the uml driver.
+tiny-uml for the uml driver, and --xen adds tiny as tiny-xen for the xen driver.
 
 Both images need Debian's package archive. On other systems, or without a network, build `tiny` on a Debian machine with
 `--output`, copy the directory, and add it with `--from`.
@@ -36,6 +36,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     kind = parser.add_mutually_exclusive_group()
     kind.add_argument("--container", action="store_true", help="build the image for containers")
     kind.add_argument("--uml", action="store_true", help="build the image for User-Mode Linux (tiny only)")
+    kind.add_argument("--xen", action="store_true", help="add the image to the cloud for Xen hosts (tiny only)")
 
 
 def _refuse_over_others(folder: Path) -> None:
@@ -70,6 +71,8 @@ def run(args: argparse.Namespace) -> int:
         raise Failure("--container and --uml cannot be combined with --from or --arch", code=2)
     if args.uml and args.name != "tiny":
         raise Failure("--uml applies only to tiny", code=2)
+    if args.xen and (args.name != "tiny" or args.output or args.arch == "arm64"):
+        raise Failure("--xen applies only to tiny for amd64, and cannot be combined with --output", code=2)
     state_path = settings.state_path(args)
     folder = Path(args.output) if args.output else state_path / "build" / args.name
     admin = None
@@ -79,6 +82,8 @@ def run(args: argparse.Namespace) -> int:
         if facts is not None:
             admin = Cloud(clouds.own(state_path, facts["api_url"], "nova0-admin"), "nova0-admin")
             admin.sign_in()
+    if args.xen and admin is None:
+        raise Failure("--xen adds the image to a running cloud: run this command on the controller")
     if args.container or args.uml:
         _root_filesystem(args, folder, admin)
         return 0
@@ -109,8 +114,9 @@ def _tiny(args: argparse.Namespace, folder: Path, admin: "Cloud | None") -> None
         built = build(folder, _say, args.arch)
         print(f"{built.disk.parent}: {built.total_bytes / 1e6:.1f} MB")
     if admin is not None:
-        seed.image(admin, folder, False, _say, as_is=True)
-        print("the image `tiny` is available")
+        name = "tiny-xen" if args.xen else seed.IMAGE
+        seed.image(admin, folder, False, _say, as_is=True, name=name, xen=args.xen)
+        print(f"the image `{name}` is available")
 
 
 def _root_filesystem(args: argparse.Namespace, folder: Path, admin: "Cloud | None") -> None:

@@ -18,7 +18,6 @@ from nova0.controller.servers import driver_support
 from nova0.controller.volume import attachments, volumes
 from nova0.controller.volume.servers import exports, life, mappings
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportRow
-from nova0.objects.capabilities import MOUNT
 from nova0.objects.states import VmState
 
 TAKES_VOLUMES = frozenset(
@@ -94,7 +93,7 @@ class AttachVolume(ChangeVolume[AttachmentState]):
         cls.check_hotplug(row)
         wanted: dict[str, Any] = dict(body, bus=row.spec.devices.disk_bus)
         volume = volumes.get(wanted.pop("volume_id"), context)
-        if volume.multiattach and (driver := driver_support.driver_of(row)) and driver.volume_kind == MOUNT:
+        if volume.multiattach and (driver := driver_support.driver_of(row)) and not driver.shares_volumes:
             raise Conflict(f"Volume {volume.id} cannot be attached: {driver.refusal('multiattach volumes')}.")
         attachment = life.reserve(volume, row.uuid, device=mappings.free_device(row.uuid), **wanted)
         return {"attachment_id": attachment.id, "volume_id": volume.id}

@@ -148,7 +148,8 @@ def _ramdisk(tree: Path, modules: Path, arch: str) -> Ramdisk:
     guest.device("dev/console", 5, 1)
     guest.device("dev/null", 1, 3, 0o666)
     guest.link("sbin/mkfs.ext4", "mke2fs")
-    for stage, wanted in (("early", drivers.EARLY), ("late", drivers.LATE), ("shares", drivers.SHARES)):
+    stages = {"early": drivers.EARLY, "late": drivers.LATE, "shares": drivers.SHARES, "xen": drivers.XEN}
+    for stage, wanted in stages.items():
         order = drivers.load_order(modules, tuple(one for one in wanted if arch == "amd64" or one not in drivers.X86))
         for module in order:
             guest.file(f"lib/modules/{module.name.split('.ko')[0]}.ko", drivers.content(module))

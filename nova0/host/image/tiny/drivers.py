@@ -20,7 +20,8 @@ EARLY = (
 )
 LATE = ("ata_piix", "sr_mod")  # a config drive as IDE CD-ROM: only looked for when nothing else answers
 SHARES = ("virtiofs",)  # The guest loads this only if it has such a device.
-X86 = ("pvpanic-mmio", "ata_piix")  # An arm64 guest does not have these devices.
+XEN = ("xen-blkfront", "xen-netfront")
+X86 = ("pvpanic-mmio", "ata_piix", *XEN)  # An arm64 guest does not have these devices.
 
 
 def load_order(modules: Path, wanted: tuple[str, ...]) -> list[Path]:

@@ -11,8 +11,13 @@ mount -t tmpfs tmpfs /dev/shm
 while read -r module; do
   insmod "/lib/modules/$module" 2>/dev/null || echo "nova0-tiny: driver $module not loaded" >/dev/console
 done </lib/modules/early
+if [ -e /sys/hypervisor/guest_type ]; then
+  while read -r module; do insmod "/lib/modules/$module"; done </lib/modules/xen
+  sed -i 's/ttyS0/hvc0/g' /etc/inittab
+  ln -s /bin/poweroff /sbin/poweroff # The kernel runs this program when Xen requests a shutdown.
+fi
 for device in /sys/bus/virtio/devices/*/device; do
-  read -r kind <"$device" && [ "$kind" = 0x001a ] || continue
+  [ -e "$device" ] && read -r kind <"$device" && [ "$kind" = 0x001a ] || continue
   while read -r module; do insmod "/lib/modules/$module" 2>/dev/null; done </lib/modules/shares
   break
 done
@@ -21,7 +26,7 @@ hostname -F /etc/hostname
 
 # The first disk without a label is ours; made on first boot, grown never (the flavor's size is there at once).
 disk=
-for candidate in /dev/vda /dev/sda; do
+for candidate in /dev/vda /dev/sda /dev/xvda; do
   [ -b "$candidate" ] && [ "$(cat "/sys/block/${candidate#/dev/}/ro")" = 0 ] && { disk=$candidate; break; }
 done
 if [ -n "$disk" ]; then

@@ -1,0 +1,1 @@
+"""Runs paravirtualized Xen guests through libvirt. See decision 62."""
