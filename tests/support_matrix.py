@@ -21,8 +21,9 @@ status 501, and names the driver. Hosts also report their capabilities as Placem
 
 Each "yes" has a test that is marked `supports(DRIVER, OPERATION)`. The NUMA test only validates the guest definition
 against libvirt's schema. `vmware` was tested only against VMware's simulator, `redfish` with emulated machines, and
-`ironic` with Ironic's fake hardware. The `fake` driver simulates every operation. There are no drivers for Xen and
-Hyper-V, but you can [write a driver](../how-to/write-a-driver.md).
+`ironic` with Ironic's fake hardware. [`xen`](../how-to/xen.md) was tested with Xen in an emulated machine. The `fake`
+driver simulates every operation. There are no drivers for XenAPI and Hyper-V,
+but you can [write a driver](../how-to/write-a-driver.md).
 """
 
 
