@@ -101,10 +101,11 @@ UNIT
         gzip -dc "$root"/boot/xen-*-amd64.gz > "$root$files/xen"
         kernel="$kernel console=hvc0 modprobe.blacklist=xen_netfront" # Debian's Xen service would add a second NIC.
         kernel="$kernel tsc=reliable" # Otherwise each reading of the clock is a system call, which is very slow here.
-        kernel="$kernel systemd.getty_auto=no init_on_alloc=0"
+        kernel="$kernel systemd.getty_auto=no init_on_alloc=0 preempt=none"
         qemu="qemu-system-x86_64 -cpu Nehalem -smp 1" # Two CPUs wait for each other at every page table change.
         image=$files/xen modules="/vmlinuz $kernel,/initrd.img"
         kernel="console=com1 com1=115200,8n1,0x3f8,0 dom0_mem=1536M,max:1536M spec-ctrl=no,eager-fpu no_timer_check"
+        kernel="$kernel timer_slop=20000000 sched_ratelimit_us=10000" # Each tick or switch flushes the emulator's TLB.
     fi
     network="unshare --net" nic=user,restrict=on
     if [ -n "$netns" ]; then network="nsenter --net=/run/netns/$netns" nic=tap,ifname=vm0,script=no,downscript=no; fi
