@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from nova0.host.virt.xen.driver import XenDriver
+from nova0.objects.errors import DriverError
 from nova0.objects.flavor import Flavor
 from tests.unit.virt.driver_contract import SHUTDOWN, DriverContract, an_instance
 from tests.waiting import wait_until
@@ -31,6 +32,13 @@ class TestXen(DriverContract):
     @pytest.fixture
     def tmp_path(self, opened):
         return opened.state_dir
+
+    def test_a_disk_that_cannot_be_opened_fails_the_start(self, driver, tmp_path):
+        instance = self.defined(driver, tmp_path)
+        self.disks(instance, tmp_path).root(instance).write_bytes(b"damaged")
+        with pytest.raises(DriverError, match="could not open the disk"):
+            driver.start(instance.uuid)
+        assert self.state(driver, instance.uuid) == SHUTDOWN
 
     def test_a_shutdown_request_returns_at_once_and_the_guest_obeys(self, driver, tmp_path):
         instance = an_instance(flavor=Flavor(flavor_id="1", name="m1.tiny", vcpus=1, memory_mb=256, root_gb=1))

@@ -50,23 +50,26 @@ def test_a_separate_kernel_gets_the_xen_console_last():
 
 def test_every_disk_has_a_xen_name_and_an_explicit_format():
     disks = ET.fromstring(define(VOLUME, config_drive=Path("/guest/c"))).findall("devices/disk")
-    assert [
-        (one.find("target").get("dev"), one.find("driver").get("type"), one.find("readonly") is None) for one in disks
-    ] == [("xvda", "qcow2", True), ("xvdzz", "raw", False), ("xvdb", "raw", True)]
+    assert [(one.find("target").get("dev"), one.find("driver").get("type"), one.get("device")) for one in disks] == [
+        ("xvda", "qcow2", "disk"),
+        ("xvdzz", "raw", "cdrom"),
+        ("xvdb", "raw", "disk"),
+    ]
 
 
 def test_the_export_of_a_volume_follows_from_its_definition():
     limits = replace(VOLUME.limits, read_iops_sec=50, total_bytes_sec=1000)
-    disk = guest_xml.volumes(define(replace(VOLUME, read_only=True, limits=limits)))["a1"]
+    disk = guest_xml.volumes(define(replace(VOLUME, limits=limits)))["a1"]
     (_, group), (_, node), (_, export) = volumes.export_commands(disk)
     assert group["limits"] == {"iops-read": 50, "bps-total": 1000}
-    assert node["file"]["server"]["path"] == str(SOCKET) and node["read-only"] and not export["writable"]
+    assert node["file"]["server"]["path"] == str(SOCKET)
     assert Path(export["mountpoint"]).parent == domain_xml.VOLUME_FILES
 
 
-def test_a_multiattach_volume_is_refused():
-    with pytest.raises(DriverError, match="xen driver does not support multiattach"):
-        define(replace(VOLUME, multiattach=True, read_only=True))
+@pytest.mark.parametrize("field", ["multiattach", "read_only"])
+def test_an_unsupported_volume_is_refused(field):
+    with pytest.raises(DriverError, match=f"xen driver does not support {field.replace('_', '-')}"):
+        define(replace(VOLUME, **{field: True}))
 
 
 def test_a_reboot_is_not_reported_as_a_power_off():

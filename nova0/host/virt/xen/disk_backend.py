@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import time
+import xml.etree.ElementTree as ET
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
+
+import gevent
 
 from nova0.host.disk import copies
 from nova0.host.disk.ownership import Owner
@@ -18,6 +22,7 @@ from nova0.objects.backup import Bitmaps
 from nova0.objects.errors import DriverError, VolumeError
 
 TIMEOUT_S = 300.0  # A snapshot first flushes the disk.
+OPEN_TIMEOUT_S, POLL_INTERVAL_S = 30.0, 0.5
 
 
 class XenSnapshots(InternalSnapshots):
@@ -27,6 +32,18 @@ class XenSnapshots(InternalSnapshots):
     def _execute(self, command: str, **arguments: Any) -> Any:
         with _errors():
             return _execute(self._on_domain, command, arguments)
+
+
+def wait_for_disks(on_domain: OnDomain) -> None:
+    """Raise DriverError unless QEMU opens all disks of a running guest. libvirt does not notice when that fails."""
+    deadline = time.monotonic() + OPEN_TIMEOUT_S
+    while text := on_domain(lambda domain: domain.isActive() and domain.XMLDesc()):
+        sources = ET.fromstring(text).iterfind("devices/disk/source")  # noqa: S314  libvirt's own answer
+        if not (missing := {Path(one.attrib["file"]).name for one in sources} - _nodes(on_domain).keys()):
+            return
+        if time.monotonic() > deadline:
+            raise DriverError(f"Xen could not open the disk {min(missing)}: see /var/log/xen/qemu-dm-*.log")
+        gevent.sleep(POLL_INTERVAL_S)
 
 
 def copy(on_domain: OnDomain, disk: Path, target: Path, owner: Owner, check: Callable[[], None]) -> None:
@@ -49,10 +66,10 @@ def abort(on_domain: OnDomain) -> None:
 
 
 def _nodes(on_domain: OnDomain) -> dict[str, str]:
-    """Return the names of QEMU's qcow2 nodes by file name."""
+    """Return the names of QEMU's format nodes by file name."""
     with _errors():
         nodes = _execute(on_domain, "query-named-block-nodes", {"flat": True})
-    return {Path(one["file"]).name: one["node-name"] for one in nodes if one["drv"] == "qcow2"}
+    return {Path(one["file"]).name: one["node-name"] for one in nodes if one["drv"] != "file"}
 
 
 def _execute(on_domain: OnDomain, command: str, arguments: dict[str, Any]) -> Any:

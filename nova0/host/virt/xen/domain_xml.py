@@ -45,20 +45,19 @@ def domain_xml(instance: Instance, disks: GuestDisks, cluster_id: str) -> str:
 
 
 def check_volume(volume: AttachedVolume) -> None:
-    """Raise DriverError for a shared volume, because the host's page cache would hide the writes of other servers."""
-    if volume.multiattach:
+    """Raise DriverError for a volume that a Xen guest cannot have."""
+    if volume.multiattach:  # The host's page cache would hide the writes of other servers.
         raise DriverError("the xen driver does not support multiattach volumes")
+    if volume.read_only:  # QEMU's Xen back end opens only CD-ROMs read-only, and libvirt cannot hot-plug those.
+        raise DriverError("the xen driver does not support read-only volumes")
 
 
 def disk(original: ET.Element) -> ET.Element:
     """Convert a disk of a QEMU domain. A volume becomes a file that `volumes.py` provides."""
     driver, source, target = (original.findall(tag)[0] for tag in ("driver", "source", "target"))
-    name = "x" + target.attrib["dev"]
-    if (host := source.find("host")) is not None:
-        file = str(VOLUME_FILES / quote(host.attrib["socket"], safe=""))
-    else:
-        file, name = source.attrib["file"], name if original.find("readonly") is None else CONFIG_DRIVE
-    element = ET.Element("disk", type="file", device="disk")
+    file = source.get("file") or str(VOLUME_FILES / quote(source[0].attrib["socket"], safe=""))
+    name, kind = ("x" + target.attrib["dev"], "disk") if original.find("readonly") is None else (CONFIG_DRIVE, "cdrom")
+    element = ET.Element("disk", type="file", device=kind)
     ET.SubElement(element, "driver", name="qemu", type=driver.attrib["type"], discard=driver.get("discard", "ignore"))
     ET.SubElement(element, "source", file=file)
     ET.SubElement(element, "target", dev=name, bus="xen")

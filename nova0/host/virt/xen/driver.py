@@ -117,9 +117,17 @@ class XenDriver(DomainDriver):
             link.symlink_to(self._directory(uuid) / CONSOLE_LOG)
             domain.create()
 
-        if not self.on_guest("starting", uuid, lambda domain: domain.isActive()):
-            self.volumes().start_exports(uuid)
-            self.on_guest("starting", uuid, work)
+        on_domain = partial(self.on_guest, "starting", uuid)
+        if on_domain(lambda domain: domain.isActive()):
+            return
+        self.volumes().start_exports(uuid)
+        on_domain(work)
+        try:
+            with self._errors_of(f"starting guest {uuid}"):
+                disk_backend.wait_for_disks(on_domain)
+        except DriverError:
+            self.cut_power(uuid)
+            raise
 
     def shut_down(self, uuid: str) -> None:
         self.on_guest("shutting down", uuid, lambda domain: domain.isActive() and domain.shutdown())

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import xml.etree.ElementTree as ET
 from collections.abc import Callable
+from functools import partial
 from typing import NoReturn
 
 from nova0.config import CONF
@@ -15,7 +16,7 @@ from nova0.host.disk import ownership
 from nova0.host.virt.libvirt import guest_xml
 from nova0.host.virt.libvirt.domain.volumes import DomainVolumes
 from nova0.host.virt.volumes import VolumeSource
-from nova0.host.virt.xen import domain_xml
+from nova0.host.virt.xen import disk_backend, domain_xml
 from nova0.host.volumes import connectors, storage_daemon  # noqa: F401  connectors declares the reconnect delay.
 from nova0.objects.errors import DriverError, NotSupported, VolumeError
 from nova0.objects.volume import AttachedVolume
@@ -43,6 +44,7 @@ class XenVolumes(DomainVolumes):
             if self._is_active(uuid) and id not in self._disks(uuid):
                 self._start_export(id, self._disk(volume, source, ET.Element("devices")))
             super().attach(uuid, volume, source)
+            disk_backend.wait_for_disks(partial(self.on_guest, "attaching a volume to", uuid))
         except DriverError:
             if id not in self._disks(uuid):
                 _stop_export(id)
@@ -86,7 +88,7 @@ class XenVolumes(DomainVolumes):
 
 def export_commands(disk: ET.Element) -> list[storage_daemon.Command]:
     """Return the QMP commands that present a connector as the file of this disk."""
-    (file, socket), writable = domain_xml.volume_paths(disk), disk.find("readonly") is None
+    file, socket = domain_xml.volume_paths(disk)
     limits = {
         f"{'iops' if 'iops' in one.tag else 'bps'}-{one.tag.partition('_')[0]}": int(one.text or 0)
         for one in disk.iterfind("iotune/*")
@@ -97,8 +99,8 @@ def export_commands(disk: ET.Element) -> list[storage_daemon.Command]:
     export = {"type": "fuse", "id": "file", "node-name": "volume", "mountpoint": str(file), "allow-other": "on"}
     return [
         ("object-add", {"qom-type": "throttle-group", "id": "limits", "limits": limits}),
-        ("blockdev-add", {**node, "read-only": not writable, "discard": "unmap"}),
-        ("block-export-add", {**export, "writable": writable}),
+        ("blockdev-add", {**node, "discard": "unmap"}),
+        ("block-export-add", {**export, "writable": True}),
     ]
 
 
