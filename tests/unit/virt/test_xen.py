@@ -13,6 +13,7 @@ from nova0.host.virt.libvirt import guest_xml
 from nova0.host.virt.xen import checks, domain_xml, reboots, volumes
 from nova0.host.virt.xen.driver import XenDriver
 from nova0.objects.errors import DriverError
+from nova0.objects.instance import RootVolume
 from nova0.objects.volume import AttachedVolume
 from tests.unit.virt.driver_contract import an_instance
 from tests.waiting import wait_until
@@ -70,6 +71,13 @@ def test_the_export_of_a_volume_follows_from_its_definition():
 def test_an_unsupported_volume_is_refused(field):
     with pytest.raises(DriverError, match=f"xen driver does not support {field.replace('_', '-')}"):
         define(replace(VOLUME, **{field: True}))
+
+
+@pytest.mark.parametrize(("name", "words"), [("hw_vif_model", "hw_vif_model"), ("hw_cpu_sockets", "CPU topology")])
+def test_a_property_of_emulated_hardware_is_refused(name, words):
+    instance = an_instance(root_volume=RootVolume(properties={name: "2"}))
+    with pytest.raises(DriverError, match=words):
+        domain_xml.domain_xml(instance, GuestDisks(directory=Path("/guest"), base=None, base_format="raw"), "c1")
 
 
 def test_a_reboot_is_not_reported_as_a_power_off():

@@ -19,11 +19,17 @@ VOLUME_FILES = Path("/run/nova0-xen")
 CONFIG_DRIVE = "xvdzz"  # No volume gets this name.
 # Linux passes product_name to the first process, where cloud-init accepts it in place of SMBIOS.
 KERNEL_ARGUMENTS = 'console=hvc0 product_name="OpenStack Nova"'
+_EMULATED_HARDWARE = {"hw_machine_type", "hw_vif_model", "hw_cdrom_bus"}
+_TOPOLOGY = tuple(f"hw{separator}cpu_{part}" for separator in "_:" for part in ("sockets", "cores", "threads", "max_"))
 _COMMON = ("name", "uuid", "metadata", "memory", "vcpu", "clock", "on_poweroff", "on_reboot", "on_crash")
 
 
 def domain_xml(instance: Instance, disks: GuestDisks, cluster_id: str) -> str:
     """Return the domain's XML. Raise DriverError if the server has a device that Xen cannot provide."""
+    if unsupported := sorted(_EMULATED_HARDWARE.intersection(instance.image_properties)):
+        raise DriverError(f"the xen driver does not support the image property {unsupported[0]}: remove it")
+    if any(name.startswith(_TOPOLOGY) for name in (*instance.image_properties, *instance.flavor.extra_specs)):
+        raise DriverError("the xen driver does not support a CPU topology: remove it from the image or the flavor")
     for volume in instance.volumes:
         check_volume(volume)
     host = guest_xml.HostCapabilities(cluster_id=cluster_id, virt_type="xen", emulator="", vnc=False)
