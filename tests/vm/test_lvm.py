@@ -120,11 +120,12 @@ class TestCloud:
         writer.goes_on()
         box("echo b > /proc/sysrq-trigger", check=False)
         wait_for_pool(cloud, "down")  # The agent has started before the pool's disk.
-        assert "pool thin" in cloud.nova0("status", check=False)
+        report = cloud.nova0("doctor", check=False)
         box("losetup --find /var/thin")
         writer.goes_on(within_s=600)
         writer.end()
         print(f"{writer.found_in(exported(cloud, 'killed', tmp_path))} writes were found")
+        assert "pool thin" in report
 
 
 def wait_for_pool(cloud, state):

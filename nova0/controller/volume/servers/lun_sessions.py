@@ -50,7 +50,7 @@ def end_withdrawn(store: Store, bus: Bus, is_down: Callable[[str], bool], row: V
             if not store.read(partial(_is_fenced, host)):
                 raise StillConnected(
                     f"volume {row.id} is an iSCSI LUN, and its previous host may still write to it: ask an "
-                    "administrator to check `nova0 status`"
+                    "administrator to run `nova0 doctor`"
                 ) from error
         store.write(partial(_forget, row.id, name))
 

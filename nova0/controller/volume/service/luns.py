@@ -96,7 +96,7 @@ def _find_pool(caller: Caller, name: str) -> pools.PoolView:
         raise Unimplemented(f"nova0 can manage existing volumes only in iSCSI pools, and {name} is not one.")
     usable = [view for view in named if view.alive and not view.disabled and not view.pool.trouble]
     if not usable:
-        raise Conflict(f"The pool {name} is down, disabled or misconfigured. See `nova0 status`.")
+        raise Conflict(f"The pool {name} is down, disabled or misconfigured. Run `nova0 doctor`.")
     if len({view.pool.shared for view in usable}) > 1:
         raise BadRequest(f"The pool {name} has different settings on different hosts. Use HOST@{name}.")
     return usable[0]
