@@ -74,6 +74,7 @@ nav:
       - how-to/user-mode-linux.md
       - how-to/pci-passthrough.md
       - how-to/vmware.md
+      - how-to/xen.md
       - how-to/bare-metal.md
       - how-to/write-a-driver.md
   - Reference:

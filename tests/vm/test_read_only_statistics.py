@@ -11,6 +11,7 @@ from tests.unit.virt.driver_contract import an_instance
 pytestmark = pytest.mark.root
 
 
+@pytest.mark.covers("S255")
 def test_statistics_are_read_over_a_read_only_connection(host, monkeypatch):
     driver, instance = host.driver(), an_instance()
     uuid = instance.uuid

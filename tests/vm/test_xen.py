@@ -107,6 +107,7 @@ def port_of(api, server):
 
 
 @pytest.mark.supports("xen", "lifecycle", "pause")
+@pytest.mark.covers("S251")
 def test_the_driver_passes_the_shared_contract(dom0):
     options = "--confcutdir tests/vm --basetemp /srv/contract"  # /tmp has less than the 1 GiB that a host must report.
     output = dom0.run(f"cd /srv/nova0 && /opt/nova0/bin/python -m pytest {options} tests/vm/xen_contract.py")
@@ -201,6 +202,7 @@ def test_a_running_guest_is_snapshotted_and_copied_to_an_image(lab, pv):
 
 
 @pytest.mark.supports("xen", "config_drive")
+@pytest.mark.covers("S251")
 def test_debian_boots_its_own_kernel_and_leaves_nothing_behind(lab, api, dom0, debian_build):
     if platform.freedesktop_os_release().get("VERSION_CODENAME") != "bookworm":
         pytest.skip("the image must be built on Debian 12, whose generic kernel is compressed with xz")
