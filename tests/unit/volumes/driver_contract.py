@@ -36,7 +36,8 @@ def captured(lab, volume, number, meanwhile=lambda: None):
     since, new = (f"nova0-00000000-{one:016x}" for one in (number - 1, number))
     lab.api.begin_capture(lab.next(volume), capture_id, Bitmaps(since=since, new=new))
     meanwhile()
-    disk, offset, clusters = wait_until(lambda: host.capture_status(capture_id).disks)["vda"], 0, {}
+    disk = wait_until(lambda: host.capture_status(capture_id).disks, timeout_s=500)["vda"]  # LVM reads every block.
+    offset, clusters = 0, {}
     while offset < disk.size:
         chunk = host.read_capture(capture_id, "vda", offset)
         for one in chunk.extents:
