@@ -23,5 +23,6 @@ def run(args: argparse.Namespace) -> int:
     cloud = moving.administrator(args)
     id = volumes.find(cloud, args.volume, all_tenants="true")["id"]
     answer = cloud.ask("POST", volumes.SERVICE, f"/volumes/{id}/action", json={"os-unmanage": None})
-    volumes.outcome(cloud, args, answer, id, all_tenants="true")
+    quiet = argparse.Namespace(json=True)  # The status "deleting" would suggest that the data is deleted.
+    volumes.outcome(cloud, quiet, answer, id, all_tenants="true")
     return volumes.tell(args, {"unmanaged": id}, f"{args.volume} is no longer a volume; its data remains on the NAS")
