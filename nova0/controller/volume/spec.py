@@ -96,6 +96,6 @@ SPEC = ServiceSpec(
     history=("volume_usage",),
     checks=(
         Check("volumes", "volume.health:failed_pools", has_offline_form=True),
-        Check("iSCSI volumes", "volume.health:blocked_luns"),
+        Check("iscsi", "volume.health:blocked_luns"),
     ),
 )

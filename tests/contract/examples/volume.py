@@ -1,8 +1,10 @@
+import json
 from contextlib import contextmanager
 
 from nova0.controller.ec2 import kinds
 from tests.contract.example import Rest
-from tests.contract.examples.core import reporting
+from tests.contract.examples.core import frozen_host, reporting
+from tests.iscsi import LUN
 
 EXAMPLES = {
     "volumes": Rest(
@@ -27,4 +29,13 @@ def failed_pool(lab):
         yield "the pool is read-only"
 
 
-FAULTS = {"volumes": failed_pool}
+@contextmanager
+def blocked_lun(lab):
+    id, update = lab.tenant().need("volumes"), "UPDATE volume SET lun = ?, lun_sessions = ? WHERE id = ?"
+    with frozen_host(lab):
+        lab.sql(update, LUN, json.dumps({"0" * 32: ["lab2", id]}), id)
+        yield f"may still write to the iSCSI volume {id}"
+        lab.sql(update, None, None, id)
+
+
+FAULTS = {"volumes": failed_pool, "iscsi": blocked_lun}
