@@ -48,6 +48,7 @@ class Record(msgspec.Struct, kw_only=True, gc=False):
     leased: bool = False  # was started with the controller's permission
     run: bool = False  # was last asked to run, for resuming after the machine's own restart
     by_person: bool = False  # asked by a person at this machine, and the controller has not decided since
+    arrived_paused: bool = False  # The guest has not run since a live migration brought it here.
     started_at: float | None = None  # seconds since the epoch, for show
     bases: dict[str, str] = {}  # disk -> the image under it, for disks that are here though `instance` names another
     attachments: list[str] = []  # of volumes for which a connector may run, whatever `instance` names

@@ -166,6 +166,7 @@ def _await_word(guests: Guests, uuid: str, incoming: Incoming, mode: MigrationMo
 
 def _arrive(guests: Guests, record: Record, run: bool) -> None:
     """Asked again it does what a crash has left undone."""
+    record.arrived_paused = not run
     _record_arrival(guests, record)
     try:
         guests.driver.live_migration().resume(record.uuid, run)

@@ -95,7 +95,12 @@ def begin(guests: Guests, uuid: str, generation: int, target: Target, mode: Migr
         state = guests.info(uuid).power_state
         if state not in (PowerState.RUNNING, PowerState.PAUSED):
             raise DriverError(f"{guests.host}: guest {uuid} is not running: start it, or use cold migration")
-        record.leased = False
+        if state == PowerState.PAUSED and record.arrived_paused:
+            # Before version 10, QEMU aborts a second migration unless a resume has activated the guest's disks.
+            guests.lease.check(uuid)
+            guests.driver.unpause(uuid)
+            guests.driver.pause(uuid)
+        record.leased = record.arrived_paused = False
         guests.records.keep(record)
         outgoing = guests.outgoing[uuid] = Outgoing(generation)
         mode = replace(mode, run=state == PowerState.RUNNING)

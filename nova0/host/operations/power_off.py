@@ -70,9 +70,11 @@ def pause(guests: Guests, uuid: str, generation: int) -> GuestInfo:
 def unpause(guests: Guests, uuid: str, generation: int) -> GuestInfo:
     """See ComputeAPI.unpause."""
     with guests.work_on(uuid, generation):
-        if (mirroring := guests.record(uuid, generation).mirroring) and mirroring.paused:
+        record = guests.record(uuid, generation)
+        if record.mirroring and record.mirroring.paused:
             raise DriverError(f"{guests.host}: guest {uuid} is paused for a volume swap: wait until the swap ends")
         guests.driver.unpause(uuid)
+        record.arrived_paused = False
         return guests.info(uuid)
 
 
