@@ -84,6 +84,8 @@ def test_a_volume_grows_under_an_idle_guest_and_under_one_that_writes(cloud):
 def test_no_acknowledged_write_is_lost_in_ten_kills(cloud):
     if cloud.volume(cloud.data)["status"] == "available":
         cloud.nova0("volume", "attach", "data", "one")
+    if writer.disk_of(cloud, cloud.data).is_relative_to(cloud.host_dirs[cloud.show(cloud.server)[HOST]]):
+        cloud.do(cloud.server, "os-migrateLive", LIVE)  # A local volume has no daemon to kill.
     writing = writer.Writer(cloud, cloud.server, "killed")
     kills = {writer.kill_daemon: 10, writer.kill_connector: 1, writer.kill_agent: 1}
     writer.through_kills(writing, 10, {partial(kill, cloud, cloud.data): often for kill, often in kills.items()})

@@ -9,7 +9,7 @@ import logging
 import shutil
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from functools import cache
+from functools import cache, partial
 from importlib.metadata import entry_points
 from pathlib import Path
 
@@ -25,6 +25,7 @@ from nova0.host.consoles.sessions import Sessions
 from nova0.host.disk import ownership
 from nova0.host.exposure.exposure import Exposure
 from nova0.host.guests.guests import Guests
+from nova0.host.guests.local_volumes import monitor_of
 from nova0.host.guests.networks import Networks, fetch_routers, fetch_views
 from nova0.host.guests.records import Records
 from nova0.host.image.cache import ImageCache, configured_directory
@@ -227,6 +228,7 @@ class ComputeHost:
         self.guests.close()
         self.connectors.close()
         self.volumes.close()
+        self.volumes.machine.direct_disks.close()
         self.networks.close()
         self.driver.close()
 
@@ -270,6 +272,7 @@ class ComputeHost:
         machine = Machine(
             host=self.host, address=s.address, state_dir=s.state_dir, owner=owner, credentials=credentials
         )
+        machine.direct_disks.open(s.state_dir, partial(monitor_of, self.driver, self.records))
         entries = CONF.volume_backends if s.volume_backends is None else s.volume_backends
         if list(entries) == ["auto"] and not self._wants_default_pool():
             entries = []

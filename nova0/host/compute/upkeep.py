@@ -7,6 +7,7 @@ import logging
 from collections.abc import Callable
 
 import gevent
+from gevent.pool import Group
 
 from nova0.host.compute.addresses import Addresses
 from nova0.host.guests.guests import Guests
@@ -32,6 +33,7 @@ class Upkeep:
         self._guests, self._report = guests, report
         self._broken: dict[str, list[str]] = {}  # uuid -> what its guest lacks
         self._addresses = Addresses(guests)
+        self._switches = Group()
         self._greenlet: gevent.Greenlet | None = None
 
     def open(self) -> None:
@@ -41,6 +43,7 @@ class Upkeep:
         self._addresses.close()
         if self._greenlet is not None:
             self._greenlet.kill()
+        self._switches.kill()
 
     def troubles(self) -> list[Trouble]:
         """All that needs a person on this host."""
@@ -53,6 +56,8 @@ class Upkeep:
             found.append(Trouble(what=what, remedy=f"check the console log: nova0 log {uuid}", server=uuid))
         for record in () if self._guests.driver.simulated else self._guests.records.all():
             found += sources.missing_devices(record.uuid, record.instance.shares if record.run else ())
+        for uuid, what in self._guests.volumes.local.failures():
+            found.append(Trouble(what=what, remedy="fix the cause, or stop the server", server=uuid))
         return found + self._unreachable_volumes()
 
     def _unreachable_volumes(self) -> list[Trouble]:
@@ -93,8 +98,15 @@ class Upkeep:
             has_usb = any(share.kind == USB for share in record.instance.shares)
             if taps or cut_off or has_usb or record.uuid in self._broken or not guests.driver.intact(record.uuid):
                 self._mend(record, taps)
+            if not cut_off and not guests.locks.held(record.uuid) and guests.volumes.local.pending(record):
+                self._switches.spawn(self._open_local_volumes, record.uuid)
         self._addresses.look_at(running)
         guests.networks.driver.check_firewall()
+
+    def _open_local_volumes(self, uuid: str) -> None:
+        with self._guests.locks.hold_for_check(uuid):
+            if record := self._guests.records.get(uuid):
+                self._guests.volumes.local.open(record)
 
     def _mend(self, record: Record, taps: list[str]) -> None:
         guests, uuid = self._guests, record.uuid
@@ -129,7 +141,7 @@ class Upkeep:
             return []
         try:
             guests.volumes.connect(record, missing)
-            if waits:
+            if waits or ((found := guests.driver.find(uuid)) and found.disk_error):
                 guests.driver.unpause(uuid)
         except MeshError as error:
             return [f"volume {missing[0].volume_id} is unreachable ({error.message}); retrying"]

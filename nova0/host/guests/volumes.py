@@ -11,6 +11,7 @@ from pathlib import Path
 
 import gevent
 
+from nova0.host.guests.local_volumes import LocalVolumes
 from nova0.host.guests.records import Record, Records
 from nova0.host.virt.driver import Driver
 from nova0.host.virt.volumes import GuestVolumes, RbdSource, VolumeSource
@@ -31,6 +32,7 @@ class Volumes:
         self, connectors: Connectors, driver: Driver, records: Records, conductor: Callable[[], ConductorAPI]
     ) -> None:
         self.connectors, self._driver, self._records, self._conductor = connectors, driver, records, conductor
+        self.local = LocalVolumes(connectors, driver, records)
         self._thawing: dict[str, gevent.Greenlet] = {}  # by guest: what ends its freeze where nobody else does
 
     def driver_of(self, uuid: str) -> GuestVolumes:
@@ -57,6 +59,7 @@ class Volumes:
         for volume in volumes:
             id = volume.attachment_id
             connection = self._conductor().volume_connection(record.uuid, id)
+            self.local.reset(id)
             direct = self._direct(volume, connection)
             direct = direct if self.driver_of(record.uuid).opens_rbd else None
             if id in record.direct and not direct:
@@ -97,6 +100,7 @@ class Volumes:
         kept = {volume.attachment_id for volume in keep}
         for attachment_id in {*record.attachments, *(one.attachment_id for one in record.instance.volumes)} - kept:
             self.connectors.disconnect(attachment_id)
+            self.local.reset(attachment_id)
             if attachment_id in record.direct:
                 self._drop_key(record, attachment_id)
         record.attachments = [one for one in record.attachments if one in kept]

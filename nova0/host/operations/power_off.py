@@ -82,6 +82,8 @@ def suspend(guests: Guests, uuid: str, generation: int) -> GuestInfo:
     """See ComputeAPI.suspend."""
     with guests.work_on(uuid, generation):
         record = guests.record(uuid, generation)
+        for volume in record.instance.volumes:  # libvirt does not know of a volume's backup job.
+            guests.volumes.local.release(volume.attachment_id)
         guests.driver.suspend(uuid)
         record.run = record.by_person = False
         guests.records.keep(record)

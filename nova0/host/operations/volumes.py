@@ -44,6 +44,7 @@ def change(guests: Guests, uuid: str, generation: int) -> None:
             crash_point("host.volumes.connected")
         for volume in instance.volumes:
             driver.attach(uuid, volume, sources[volume.attachment_id])
+        guests.volumes.local.open(record)
 
 
 def mirror(guests: Guests, uuid: str, generation: int, wanted: Mirror) -> int:
@@ -65,6 +66,7 @@ def mirror(guests: Guests, uuid: str, generation: int, wanted: Mirror) -> int:
                     raise ControllerUnavailable(
                         f"{guests.host}: cannot get the volume's connection details ({error.message})"
                     ) from error
+                guests.volumes.local.release(wanted.of)
                 mirrors.begin(uuid, wanted, sources[wanted.to.attachment_id])
             crash_point("host.volumes.mirrored")
             mirroring.begun = True

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 from nova0.objects.volume import AttachedVolume, Mirror
 
@@ -48,11 +50,37 @@ class Mirrors(ABC):
         """The attachments that its disks are of; none where it does not run."""
 
 
+class GuestMonitor(ABC):
+    """Controls the QEMU process of one guest. The methods raise DriverError or InstanceNotFound."""
+
+    @abstractmethod
+    def pid(self) -> int | None:
+        """Return the process ID, or None if the guest is off. This works while the hypervisor's daemon is down."""
+
+    @abstractmethod
+    def device_id(self, attachment_id: str) -> str | None:
+        """Return the ID of an attachment's device, or None if the running guest has no such disk."""
+
+    @abstractmethod
+    def execute(self, command: str, arguments: dict[str, Any], descriptor: int | None = None) -> Any:
+        """Run a QMP command. If QEMU itself refuses the command, the error's data has the key `refused`."""
+
+    @abstractmethod
+    def paused(self, marker: Path) -> AbstractContextManager[None]:
+        """Pause the guest during the block, while the driver still reports it as running.
+
+        The file `marker` exists until the guest has been resumed, so that the next call resumes it after a crash."""
+
+
 class GuestVolumes(ABC):
     """`Driver.define` gives a guest all of `Instance.volumes`, each at its connector's socket: another source is known
     only with the connection. These change one that is defined. All raise DriverError, InstanceNotFound."""
 
     opens_rbd = True  # Otherwise Ceph volumes get a connector too.
+
+    def monitor(self, uuid: str) -> GuestMonitor | None:
+        """Return the guest's monitor, or None if this driver's guests cannot open local volumes directly."""
+        return None
 
     @abstractmethod
     def mirrors(self) -> Mirrors: ...

@@ -62,13 +62,14 @@ class Connectors:
     raise VolumeError, which names this host."""
 
     def __init__(self, machine: Machine) -> None:
-        self._machine, self._folder = machine, machine.state_dir / FOLDER
+        self.machine, self._folder = machine, machine.state_dir / FOLDER
         self._pretended: set[str] = set()
         self._daemons: dict[str, StorageDaemon] = {}
         self.unreachable: set[str] = set()  # The attachments whose connector has no connection to the volume's host.
         self.outdated: set[str] = set()  # The volume has grown, so the next `connect` replaces these connectors.
         self._revoked: deque[str] = deque(maxlen=MAX_REVOKED)  # A late answer must not connect these exports.
         self._reconnecting: dict[str, _socket.socket] = {}
+        self._local_exports: dict[str, str] = {}
         self._locks, self._used = Locks(), Event()
         self._watch = storage_daemon.Watch()
         self._prober: gevent.Greenlet | None = None
@@ -93,7 +94,7 @@ class Connectors:
 
     def socket(self, attachment_id: str) -> Path:
         """Where the guest's QEMU finds the volume once it is connected: NBD, raw, the export without a name."""
-        return self._machine.state_dir / SOCKETS / attachment_id
+        return self.machine.state_dir / SOCKETS / attachment_id
 
     def connect(self, attachment_id: str, connection: Connection, multiattach: bool = False) -> Path | None:
         """Return the attachment's `socket`, or None for a simulated volume. A new connection replaces the old one.
@@ -110,6 +111,9 @@ class Connectors:
             if len(os.fsencode(path)) > MOST_SOCKET_PATH:
                 raise VolumeError(f"{path} is too long for a socket: set a shorter state_path")
             digest = "c" + hashlib.sha256(msgspec.json.encode(connection)).hexdigest()[:24]
+            if isinstance(connection.target, NbdTarget) and connection.target.host == self.machine.host:
+                digest += "-local"  # This replaces a relay of an older release, which cannot stand by.
+            self.machine.direct_disks.release(attachment_id)
             if not self._is_current(attachment_id, digest):
                 self._stop(attachment_id)
                 try:
@@ -126,6 +130,21 @@ class Connectors:
             self._stop(attachment_id)
             relay.remove_files(self.socket(attachment_id))
 
+    def local_export(self, attachment_id: str) -> str:
+        """Return the export's name if the connector is a relay to a pool on this host, or else an empty string."""
+        if attachment_id not in self._local_exports and (daemon := self._daemons.get(attachment_id)):
+            with self._errors(attachment_id), self._locks.hold(attachment_id):
+                try:
+                    name = daemon.execute("relay-query")
+                except storage_daemon.Refused:  # This connector is QEMU.
+                    name = None
+                self._local_exports[attachment_id] = name if isinstance(name, str) else ""
+        return self._local_exports.get(attachment_id, "")
+
+    def stand_by(self, attachment_id: str) -> bool:
+        """Disconnect an idle relay from its daemon until its next request. Return False if the relay is not idle."""
+        return self._daemons[attachment_id].execute("relay-stand-by") is True
+
     def revoke(self, attachment_id: str, export_name: str) -> None:
         """Stop a connector even if its guest is running, and refuse later connections with that export."""
         self._revoked.append(export_name)
@@ -136,6 +155,7 @@ class Connectors:
         with self._errors(attachment_id), self._locks.hold(attachment_id):
             socket = self.socket(attachment_id)
             self._pretended.discard(attachment_id)
+            self._local_exports.pop(attachment_id, None)
             self._end_outage(attachment_id)
             if attachment_id in self._daemons:
                 if not relay.journal_path(socket).exists():
@@ -160,7 +180,7 @@ class Connectors:
         while True:
             for attachment_id, daemon in list(self._daemons.items()):
                 let_others()
-                whose = f"{self._machine.host}: attachment {attachment_id}"
+                whose = f"{self.machine.host}: attachment {attachment_id}"
                 self._watch.look(daemon, whose, partial(self._locks.held, attachment_id))
                 try:
                     self._check_connection(attachment_id, daemon)
@@ -170,13 +190,13 @@ class Connectors:
                         LOG.warning(
                             "%s: connectors may take hours to detect that a volume's host has rebooted (%s): give "
                             "nova0 CAP_SYS_PTRACE, or lower net.ipv4.tcp_keepalive_time",
-                            *(self._machine.host, error),
+                            *(self.machine.host, error),
                         )
             gevent.sleep(peer_sockets.PROBE_INTERVAL_S)
 
     def _check_connection(self, attachment_id: str, daemon: StorageDaemon) -> None:
         """Make a disconnected connector reconnect, and mark it as unreachable if it has not by the next check."""
-        if daemon.probe_peers() or not daemon.pid:
+        if attachment_id in self.machine.direct_disks or daemon.probe_peers() or not daemon.pid:
             self._end_outage(attachment_id)
         elif attachment_id in self._reconnecting:
             self.unreachable.add(attachment_id)
@@ -208,7 +228,7 @@ class Connectors:
             if not self._serves(attachment_id, FOUND_ANSWERS_S):
                 self._stop(attachment_id)
         except (VolumeError, OSError) as error:
-            LOG.warning("%s: the connector of attachment %s: %s", self._machine.host, attachment_id, error)
+            LOG.warning("%s: the connector of attachment %s: %s", self.machine.host, attachment_id, error)
 
     def _start(self, attachment_id: str, connection: Connection, digest: str, multiattach: bool) -> None:
         target, socket, monitor = connection.target, self.socket(attachment_id), self._folder / f"{attachment_id}.qmp"
@@ -217,15 +237,15 @@ class Connectors:
             ownership.passage(folder)
         if isinstance(target, NbdTarget) and connection.key is None and not multiattach:
             process = self._daemons[attachment_id] = relay.RelayProcess(monitor)
-            self._machine.credentials.certify()
+            self.machine.credentials.certify()
             with self._connection_errors(attachment_id, connection):
-                process.serve(self._machine, socket, connection.export, target, digest, CONF.volume_reconnect_delay_s)
+                process.serve(self.machine, socket, connection.export, target, digest, CONF.volume_reconnect_delay_s)
         else:
             daemon = self._daemons[attachment_id] = StorageDaemon(monitor)
             self._start_qemu(daemon, attachment_id, connection, digest)
 
     def _start_qemu(self, daemon: StorageDaemon, attachment_id: str, connection: Connection, digest: str) -> None:
-        export, target, owner = connection.export, connection.target, self._machine.owner
+        export, target, owner = connection.export, connection.target, self.machine.owner
         volume = {"node-name": "volume", "read-only": export.read_only, "discard": "unmap"}
         served = {"type": "nbd", "id": digest, "name": "", "writable": not export.read_only}
         if isinstance(target, IscsiTarget):
@@ -237,9 +257,9 @@ class Connectors:
             arguments = ["--nbd-server", f"addr.type=fd,addr.str={listener.fileno()}"]
             descriptors = [listener.fileno(), *clear.descriptors]
             if isinstance(target, NbdTarget):
-                self._machine.credentials.certify()
+                self.machine.credentials.certify()
                 descriptors.append(
-                    stack.enter_context(ownership.opened(self._machine.credentials.folder, os.O_DIRECTORY))
+                    stack.enter_context(ownership.opened(self.machine.credentials.folder, os.O_DIRECTORY))
                 )
                 arguments += storage_daemon.tls_object(descriptors[-1], "client")
             with self._connection_errors(attachment_id, connection):
@@ -255,7 +275,7 @@ class Connectors:
         except unlocking.NotItsHeader:
             raise
         except VolumeError as error:
-            where = (self._machine.host, attachment_id, connection.target, error.message)
+            where = (self.machine.host, attachment_id, connection.target, error.message)
             LOG.warning("%s: attachment %s: no connection to %s: %s", *where)
             if isinstance(connection.target, IscsiTarget):
                 raise VolumeError(
@@ -293,18 +313,18 @@ class Connectors:
             "server": {"type": "inet", "host": target.address, "port": str(target.port), "keep-alive": True},
             "export": connection.export.name,
             "tls-creds": "tls",
-            "tls-hostname": self._machine.credentials.name_of(target.host),
+            "tls-hostname": self.machine.credentials.name_of(target.host),
             "reconnect-delay": CONF.volume_reconnect_delay_s,
         }
         return [("blockdev-add", volume | nbd)]
 
     @contextlib.contextmanager
     def _errors(self, attachment_id: str) -> Iterator[None]:
-        where = f"{self._machine.host}: attachment {attachment_id}: "
+        where = f"{self.machine.host}: attachment {attachment_id}: "
         try:
             msgspec.convert(attachment_id, Uuid)
             yield
         except (VolumeError, NoSpace) as error:
             raise VolumeError(where + error.message.removeprefix(where)) from error
         except (OSError, msgspec.ValidationError) as error:
-            raise VolumeError(f"{where}{error}: check {self._machine.state_dir}") from error
+            raise VolumeError(f"{where}{error}: check {self.machine.state_dir}") from error

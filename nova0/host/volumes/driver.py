@@ -7,18 +7,22 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import ClassVar
+from typing import TYPE_CHECKING, ClassVar
 
 from nova0.drivers.findings import Finding, Look
 from nova0.host.disk import overlay
 from nova0.host.disk.copies import QemuImg
 from nova0.host.disk.ownership import Owner
 from nova0.host.volumes.credentials import Credentials
+from nova0.host.volumes.direct import DirectDisks
 from nova0.objects.backup import Bitmaps
 from nova0.objects.errors import ImageUnusable, NotSupported
 from nova0.objects.host import Trouble
 from nova0.objects.image import ImageRef
 from nova0.objects.volume import CopyFormat, Export, Pool, Source, Targets, Volume
+
+if TYPE_CHECKING:
+    from nova0.host.volumes.serving import Serving
 
 GIB = 1024**3
 CAPTURE_SNAPSHOT = "00000000-0000-4000-8000-000000000000"
@@ -36,10 +40,19 @@ class Machine:
     credentials: Credentials
     local_servers: list[Callable[[Export], Path | None]] = field(default_factory=list)  # Drivers add themselves.
     reserved_ports: list[Callable[[], set[int]]] = field(default_factory=list)  # Each pool lists its TCP ports.
+    servings: list[dict[str, Serving]] = field(default_factory=list)  # Each pool adds its volumes, by ID.
+    direct_disks: DirectDisks = field(default_factory=DirectDisks)
 
     def local_socket(self, export: Export) -> Path | None:
         """Ask this host's pools to serve an export on a UNIX socket when they can, and return that socket's path."""
         return next(filter(None, (serve(export) for serve in self.local_servers)), None)
+
+    def serving_of(self, export_name: str) -> Serving | None:
+        """Return the object that serves an export from one of this host's pools."""
+        for serving in (one for pool in self.servings for one in pool.values()):
+            if serving.wanted and any(export.name == export_name for export in serving.wanted.exports):
+                return serving
+        return None
 
 
 @dataclass(frozen=True)

@@ -4,7 +4,7 @@ A daemon never changes its exports: for other ones it is ended, and a new one ge
 connection outlives a change, whatever it had opened, and connectors that still have an export are soon back.
 
 QEMU runs one NBD server per process. It listens on a UNIX socket without TLS if the only export belongs to a relay on
-this host, and otherwise on the TCP port.
+this host, and otherwise on the TCP port. No daemon runs while the guest of that only export has the volume open itself.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import json
 import logging
 import os
 import random
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -27,13 +27,15 @@ from oslo_config import cfg, types
 
 from nova0.config import CONF, declare
 from nova0.host.disk import ownership
-from nova0.host.volumes import storage_daemon
+from nova0.host.virt.volumes import GuestMonitor
+from nova0.host.volumes import direct, storage_daemon
+from nova0.host.volumes.backup_job import OpenVolume
 from nova0.host.volumes.driver import Machine
 from nova0.host.volumes.records import write_with_reserve
 from nova0.host.volumes.relay.nbd import CACHED_SUFFIX
 from nova0.host.volumes.restarts import Restarts
 from nova0.host.volumes.storage_daemon import Command, Running, StorageDaemon
-from nova0.objects.errors import VolumeError
+from nova0.objects.errors import CaptureInterrupted, VolumeError
 from nova0.objects.fields import HostName, PortNumber, Word, one_machines
 from nova0.objects.volume import Export, NbdTarget
 from nova0.system import atomic_file
@@ -67,10 +69,10 @@ class _Wanted(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Disk(Protocol):
-    """Gives a storage daemon access to the data of one volume. The methods raise VolumeError or OSError."""
+    """Gives a QEMU process access to the data of one volume. The methods raise VolumeError or OSError."""
 
-    def opened(self) -> contextlib.AbstractContextManager[tuple[dict[str, Any], int]]:
-        """Provide QEMU's block node, and the descriptor that the node refers to."""
+    def opened(self, flags: int = 0) -> contextlib.AbstractContextManager[tuple[dict[str, Any], int]]:
+        """Provide QEMU's block node, and the descriptor that the node refers to, opened with these flags."""
 
     def refuse_other_writer(self) -> None:
         """Raise VolumeError if the kernel knows of a writer, such as a daemon that nova0 has lost track of."""
@@ -82,7 +84,10 @@ class Serving:
     def __init__(self, machine: Machine, volume_id: str, disk: Disk, among: Running) -> None:
         self._machine, self._id, self._disk = machine, volume_id, disk
         self._file = machine.state_dir / FOLDER / f"{volume_id}.json"
-        self.daemon, self.lock = StorageDaemon(self._file.with_suffix(".qmp"), among), RLock()
+        self.daemon = StorageDaemon(self._file.with_suffix(".qmp"), among)
+        self._last_direct = machine.direct_disks.of_volume(volume_id)
+        self.lock = self._last_direct.lock if self._last_direct else RLock()
+        self._is_copied = False
         self.restarts = Restarts(f"{machine.host}: volume {volume_id} is not served", self._restart)
         self._watch = storage_daemon.Watch()
         self._listener: socket.socket | None = None
@@ -91,7 +96,7 @@ class Serving:
         self._relayed: Export | None = None
         self._address = machine.address or "127.0.0.1"
         self.wanted = self._read()
-        self._settled = self.wanted is None and self.daemon.pid is None  # the daemon is known to be as wanted
+        self._settled = not (self.wanted or self.daemon.pid or self._direct)  # The daemon is known to be as wanted.
 
     def set(self, exports: tuple[Export, ...]) -> NbdTarget | None:
         with self.lock:
@@ -113,29 +118,75 @@ class Serving:
             self._settle()
             return self._local_socket
 
+    def can_hand_over(self, export_name: str) -> bool:
+        """Return whether a guest with this export could open the volume now, without interrupting other work."""
+        is_idle = self._settled and not self._is_copied and not self.lock.locked()
+        return is_idle and self.daemon.pid is not None and self._is_only_writer(export_name)
+
+    def hand_over(self, state: direct.State, monitor: GuestMonitor, stand_by: Callable[[], bool]) -> None:
+        """Replace the daemon with the guest's QEMU, if that is possible now. `stand_by` disconnects the relay."""
+
+        def take_over(stack: contextlib.ExitStack) -> tuple[dict[str, Any], int] | None:
+            if not stand_by():
+                return None
+            self._stop_daemon(storage_daemon.ANSWER_S)
+            self._unlisten()
+            return stack.enter_context(self._disk.opened(os.O_RDWR))
+
+        if self.can_hand_over(state.export_name):
+            with self.lock:
+                nodes = self.daemon.execute("query-named-block-nodes", {"flat": True})
+                [size] = (one["image"]["virtual-size"] for one in nodes if one["node-name"] == NODE)
+                self._last_direct = direct.DirectDisk(self._machine.direct_disks, self._id, state, monitor, self.lock)
+                try:
+                    self._last_direct.switch(size, take_over)
+                finally:
+                    self._settle()
+
+    def open_volume(self, timeout_s: float = storage_daemon.ANSWER_S) -> OpenVolume | None:
+        """Return the volume in the QEMU process that has it open, if there is one."""
+
+        def execute(name: str, arguments: dict[str, Any]) -> Any:
+            with self.lock:
+                if self.daemon.pid != pid:
+                    raise CaptureInterrupted("the volume was attached or detached during the copy")
+                return self.daemon.execute(name, arguments, timeout_s)
+
+        if self._direct:
+            return self._direct.volume
+        pid = self.daemon.pid
+        return OpenVolume(execute, NODE) if pid else None
+
     @contextlib.contextmanager
-    def opened(self) -> Iterator[None]:
-        """Run a daemon during the block, even if the volume has no exports. `set` may replace it at any time."""
+    def opened(self) -> Iterator[OpenVolume]:
+        """Keep the volume open during the block, even if it has no exports. `set` may close it at any time."""
         with self.lock:
             self._settle()
             if self.wanted is None:
                 self._file.parent.mkdir(mode=0o700, exist_ok=True)
                 with self._disk.opened() as (node, disk):
                     self.daemon.start(self._machine.owner, ["--blockdev", _blockdev(node)], [disk], [])
+            if (volume := self.open_volume()) is None:
+                raise CaptureInterrupted("the volume's storage daemon has exited")
+        self._is_copied = True
         try:
-            yield
+            yield volume
         finally:
+            self._is_copied = False
             with self.lock:
-                if self.wanted is None:
+                if self._direct:
+                    with contextlib.suppress(VolumeError):
+                        self._direct.close_descriptors()
+                elif self.wanted is None:
                     self.daemon.stop(storage_daemon.ANSWER_S)
 
     @contextlib.contextmanager
     def stopped(self) -> Iterator[None]:
         """Stop the daemon during the block. Connectors hold their guests' requests until it is back."""
         with self.lock:
-            self._settled = False
-            self.daemon.stop(storage_daemon.ANSWER_S)
-            self._disk.refuse_other_writer()
+            if self._direct:
+                self._direct.release()
+            self._stop_daemon(storage_daemon.ANSWER_S)
             try:
                 yield
             finally:
@@ -143,7 +194,7 @@ class Serving:
 
     def upkeep(self) -> None:
         self._watch.look(self.daemon, f"{self._machine.host}: volume {self._id}", self.lock.locked)
-        if not self._settled or (self.wanted and self.daemon.pid is None):
+        if not self._settled or (self.wanted and self.daemon.pid is None and not self._direct):
             self.restarts.begin()
 
     def close(self) -> None:
@@ -184,16 +235,32 @@ class Serving:
 
     def _restart(self) -> None:
         with self.lock:
-            if self.wanted and self.daemon.pid is None:
+            if self.wanted and self.daemon.pid is None and not self._last_direct:
                 LOG.warning("%s: volume %s: restarting its storage daemon", self._machine.host, self._id)
             self._settle()
 
+    @property
+    def _direct(self) -> direct.DirectDisk | None:
+        return self._last_direct if self._last_direct and self._last_direct.is_tracked() else None
+
+    def _is_only_writer(self, export_name: str) -> bool:
+        return self.wanted is not None and self.wanted.exports == (Export(name=export_name, host=self._machine.host),)
+
+    def _stop_daemon(self, graceful_s: float) -> None:
+        self._settled = False
+        self.daemon.stop(graceful_s)
+        self._local_socket.unlink(missing_ok=True)
+        self._disk.refuse_other_writer()
+
     def _settle(self) -> None:
+        if self._direct:
+            if self.wanted and self._is_only_writer(self._direct.state.export_name):
+                self._relayed, self._settled = self.wanted.exports[0], True
+                return
+            self._direct.release()
+        self._last_direct = None
         if not (self.wanted and self.daemon.pid and (self._settled or self._serves(self.wanted))):
-            self._settled = False
-            self.daemon.stop(GRACEFUL_S)
-            self._local_socket.unlink(missing_ok=True)
-            self._disk.refuse_other_writer()
+            self._stop_daemon(GRACEFUL_S)
             if self.wanted and self.wanted.exports == (self._relayed,):
                 self._start_local(self.wanted)
             elif self.wanted:

@@ -128,7 +128,7 @@ class StorageDaemon:
     @property
     def pid(self) -> int | None:
         """None where it does not run."""
-        return next((pid for pid, process in self._processes.items() if not _has_ended(process)), None)
+        return next((pid for pid, process in self._processes.items() if not has_ended(process)), None)
 
     def start(self, owner: Owner, arguments: list[str], descriptors: list[int], commands: Sequence[Command]) -> None:
         """It runs and has done these commands, or it does not run."""
@@ -297,7 +297,8 @@ def _is_stopped(pid: int) -> bool:
         return False
 
 
-def _has_ended(process: int) -> bool:
+def has_ended(process: int) -> bool:
+    """Return whether the process of a pidfd has exited."""
     poll = _poll()
     poll.register(process)
     return bool(poll.poll(0))
@@ -308,7 +309,7 @@ def _ends(process: int, by: signal.Signals, within_s: float) -> bool:
         signal.pidfd_send_signal(process, by)
     with contextlib.suppress(TimeoutError):
         socket.wait_read(process, within_s)
-    return _has_ended(process)
+    return has_ended(process)
 
 
 @contextlib.contextmanager

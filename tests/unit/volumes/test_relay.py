@@ -222,3 +222,18 @@ def test_requests_fail_after_the_reconnect_delay_and_succeed_when_the_host_is_ba
         assert "Input/output error" in qemu_io(socket, "write -P 2 0 4k").stdout
         lab.host("store")
         wait_until(lambda: not qemu_io(socket, "read -P 1 0 4k").returncode)
+
+
+def test_a_relay_stands_by_only_without_unflushed_writes_and_then_needs_no_daemon_for_a_flush(lab, attached):
+    guest, stand_by = attached.guest, lab.machines["lab1"].connectors.stand_by
+    guest.write(1, 0, 4 * KIB)
+    assert not stand_by(attached.socket.name)
+    guest.request(nbd.FLUSH)
+    assert stand_by(attached.socket.name)
+    lab.kill("store")
+    lab.kill_daemons()
+    guest.request(nbd.FLUSH)
+    lab.host()
+    guest.write(2, 4 * KIB, 4 * KIB)
+    guest.request(nbd.FLUSH)
+    assert is_in_file(lab, "read -P 1 0 4k", "read -P 2 4k 4k")

@@ -51,7 +51,7 @@ def connection(
         log.warning("%s can't reach volume %s: %s", host, volume_id, error.message)
         what = "is unreachable" if isinstance(error, Unreachable | CallTimeout) else "can't export it"
         raise VolumeError(
-            f"the host of volume {volume_id} {what}: try again, or ask an administrator to check `nova0 status` and "
+            f"the host of volume {volume_id} {what}: try again, or ask an administrator to check `nova0 doctor` and "
             "the controller's log"
         ) from error
     export = next((one for one in exports if one.name == name), None)

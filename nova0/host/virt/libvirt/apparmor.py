@@ -4,7 +4,8 @@ libvirt's virt-aa-helper writes a profile for each guest. Two kinds of rule are 
 
 - The helper reads each disk to find its backing file, but its own profile covers only well-known directories and
   file name suffixes. A guest whose base image the helper cannot read is denied that image.
-- The helper adds no rules for the UNIX sockets of volumes, live migrations and clones, nor for a clone's memory.
+- The helper adds no rules for the UNIX sockets of volumes, live migrations and clones, nor for a clone's memory or
+  the local volumes that a guest opens directly.
 
 The rules are kept in a marked section for each state directory. Other lines of the same files are preserved.
 """
@@ -52,6 +53,11 @@ class Rules:
             f'"{state}/images/_nbd/*" rw,',  # volumes
             f'"{state}/images/_transfers/*-{{nbd,id,mem,out}}" rw,',  # the disks of a guest that leaves, and cloning
             f'"{state}/instances/*/{{ram,nbd}}" rw,',  # the memory and the disks of a guest that arrives
+            # Only root can enter these directories, so a guest can use only the descriptors that nova0 passes to it.
+            f'"{state}/volumes/*/*/disk.qcow2" rwk,',
+            '"/{,**/}nova0-volumes/*/disk.qcow2" rwk,',
+            '"/dev/.nova0/*" rwk,',
+            f'"{state}/images/_passed/*" rwk,',
         ]
 
     def _wanted(self) -> dict[Path, list[str]]:

@@ -25,6 +25,7 @@ from nova0.host.virt.libvirt.domain import (
     lookup,
     power,
 )
+from nova0.host.virt.libvirt.domain.monitor import HiddenPauses
 from nova0.host.virt.libvirt.domain_state import STOPPED
 from nova0.host.virt.libvirt.events import Events
 from nova0.objects.errors import DriverError, ImageUnusable, InstanceNotFound, NoSpace
@@ -49,6 +50,7 @@ class DomainDriver(Driver):
         self._owner = ownership.ours()
         self._ours: set[str] = set()  # uuids seen as ours; which of libvirt's events are for us
         self._events: Events | None = None
+        self._pauses = HiddenPauses()
 
     @abstractmethod
     def _undefine(self, domain: Any) -> None:
@@ -72,10 +74,14 @@ class DomainDriver(Driver):
         self.start(uuid)
 
     def pause(self, uuid: str) -> None:
-        self.on_guest("pausing", uuid, power.pause)
+        self._change_power("pausing", uuid, power.pause)
 
     def unpause(self, uuid: str) -> None:
-        self.on_guest("unpausing", uuid, power.unpause)
+        self._change_power("unpausing", uuid, power.unpause)
+
+    def _change_power(self, doing: str, uuid: str, change: Callable[[Any], None]) -> None:
+        with self._pauses.locks.hold(uuid):
+            self.on_guest(doing, uuid, change)
 
     def export_disk(self, instance: Instance, disk: Path, target: Path, check: Callable[[], None]) -> None:
         on_domain = partial(self.on_guest, "copying the disk of", instance.uuid)
@@ -153,7 +159,7 @@ class DomainDriver(Driver):
         except (DriverError, ImageUnusable, NoSpace) as error:
             if error.message.startswith(f"{self.host}: "):
                 raise
-            raise type(error)(f"{self.host}: {step}: {error.message}") from error
+            raise type(error)(f"{self.host}: {step}: {error.message}", **error.data) from error
 
     def on_guest(self, doing: str, uuid: str, work: Callable[[Any], T], *, read_only: bool = False) -> T:
         """`work(domain)` on a real thread, if the guest is there and ours."""
@@ -170,7 +176,8 @@ class DomainDriver(Driver):
         return lookup.about(domain, self.cluster_id)
 
     def _found(self, domain: Any) -> Found | None:
-        return lookup.found(domain, self.cluster_id, self.state_dir / "instances")
+        find = partial(lookup.found, domain, self.cluster_id, self.state_dir / "instances")
+        return self._pauses.mask(domain.UUIDString(), find)
 
     def _is_running(self, step: str, uuid: str) -> bool:
         """Return whether a guest exists and is not stopped. Raise DriverError if it belongs to another cluster."""

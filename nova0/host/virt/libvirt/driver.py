@@ -54,6 +54,7 @@ from nova0.host.virt.libvirt.domain import (
     upgrade,
 )
 from nova0.host.virt.libvirt.domain.consoles import DomainConsoles
+from nova0.host.virt.libvirt.domain.monitor import DomainMonitor
 from nova0.host.virt.libvirt.domain.snapshots import InternalSnapshots
 from nova0.host.virt.libvirt.domain.volumes import DomainVolumes
 from nova0.host.virt.libvirt.domain_driver import DomainDriver
@@ -288,11 +289,11 @@ class LibvirtDriver(DomainDriver):
                 self.on_guest("starting", uuid, work)
 
     def shut_down(self, uuid: str) -> None:
-        self.on_guest("shutting down", uuid, power.shut_down)
+        self._change_power("shutting down", uuid, power.shut_down)
 
     def suspend(self, uuid: str) -> None:
         with self._slow:
-            self.on_guest("suspending", uuid, power.suspend)
+            self._change_power("suspending", uuid, power.suspend)
 
     def _export_running(self, instance: Instance, disk: Path, target: Path, check: Callable[[], None]) -> None:
         on_domain = partial(self.on_guest, "copying the disk of", instance.uuid)
@@ -355,7 +356,11 @@ class LibvirtDriver(DomainDriver):
         return DomainConsoles(self.host, self.on_guest, self._owner.uid)
 
     def volumes(self) -> DomainVolumes:
-        return DomainVolumes(self.host, self._call, self.on_guest, self._slow, self._sent_freeze)
+        return DomainVolumes(self.host, self._call, self.on_guest, self._slow, self._sent_freeze, self._monitor)
+
+    def _monitor(self, uuid: str) -> DomainMonitor:
+        on_domain = partial(self.on_guest, "accessing a volume of", uuid)
+        return DomainMonitor(uuid, self._owner.uid, self._directory(uuid), on_domain, self._pauses)
 
     def clones(self) -> GuestClones:
         from nova0.host.virt.libvirt.instant.clones import DomainClones

@@ -33,12 +33,17 @@ def require_library(host: str) -> None:
         ) from error
 
 
-def execute_qmp(domain: Any, command: str, arguments: dict[str, Any]) -> Any:
+def execute_qmp(domain: Any, command: str, arguments: dict[str, Any], descriptor: int | None = None) -> Any:
     """Send a command to a guest's QEMU from a native thread, and return its result. Raise DriverError."""
     import libvirt_qemu
 
     request = json.dumps({"execute": command, "arguments": arguments})
-    answer = json.loads(libvirt_qemu.qemuMonitorCommand(domain, request, 0))
+    if descriptor is None:
+        answer = json.loads(libvirt_qemu.qemuMonitorCommand(domain, request, 0))
+    elif hasattr(libvirt_qemu, "qemuMonitorCommandWithFiles"):
+        answer = json.loads(libvirt_qemu.qemuMonitorCommandWithFiles(domain, request, [descriptor], 0)[0])
+    else:
+        raise DriverError("passing a file to QEMU needs libvirt 8.2 or later")
     if "error" in answer:
-        raise DriverError(f"QEMU: {answer['error'].get('desc', answer['error'])}")
+        raise DriverError(f"QEMU: {answer['error'].get('desc', answer['error'])}", refused=True)
     return answer["return"]

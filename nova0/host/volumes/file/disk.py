@@ -1,4 +1,4 @@
-"""Opens a volume's qcow2 file for its storage daemon."""
+"""Opens a volume's qcow2 file for a QEMU process."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from nova0.host.disk import file_server, ownership
 from nova0.objects.errors import VolumeError
 
 WRITERS_BYTE = 101  # Each QEMU that may write to an image holds a lock on this byte of the file.
+DATA_FILE_FEATURE = 1 << 2
 _LOCK = "hhqqi"  # struct flock
 
 
@@ -28,11 +29,13 @@ class FileDisk:
     owner: ownership.Owner
 
     @contextlib.contextmanager
-    def opened(self) -> Iterator[tuple[dict[str, Any], int]]:
-        with ownership.opened(self.path, 0) as descriptor:
+    def opened(self, flags: int = 0) -> Iterator[tuple[dict[str, Any], int]]:
+        refuse_data_file(self.path)
+        is_direct = file_server.call(_supports_direct_io, self.path)
+        with ownership.opened(self.path, flags | os.O_DIRECT * is_direct) as descriptor:
             file_server.call(lambda _: self.owner.descriptor(descriptor), self.path)
-            file = {"driver": "file", "filename": f"/proc/self/fd/{descriptor}", "locking": "on"}
-            cache = {"direct": file_server.call(_supports_direct_io, self.path)}
+            cache = {"direct": is_direct}
+            file = {"driver": "file", "filename": f"/proc/self/fd/{descriptor}", "locking": "on", "cache": cache}
             yield {"driver": "qcow2", "file": file, "backing": None, "cache": cache}, descriptor
 
     def refuse_other_writer(self) -> None:
@@ -43,6 +46,12 @@ class FileDisk:
                 raise VolumeError(
                     f"another program has the volume open for writing: stop that program (fuser -v {self.path})"
                 )
+
+
+def refuse_data_file(path: Path) -> None:
+    """Raise VolumeError if a qcow2 header names a data file. A compromised guest's QEMU could have written one."""
+    if int.from_bytes(ownership.read_at(path, 72, 8)) & DATA_FILE_FEATURE:
+        raise VolumeError(f"{path} refers to an external data file, which nova0 never creates: restore a backup")
 
 
 def _supports_direct_io(path: Path) -> bool:

@@ -21,13 +21,12 @@ from nova0.host.disk.copies import QemuImg
 from nova0.host.disk.file_server import slow_call
 from nova0.host.volumes.driver import GIB, Check, Image, Machine
 from nova0.host.volumes.file import capture
-from nova0.host.volumes.file.disk import FileDisk
+from nova0.host.volumes.file.disk import FileDisk, refuse_data_file
 from nova0.host.volumes.file.pool_path import PoolPath, Probe
 from nova0.host.volumes.served_driver import PROGRAMS, ServedDriver, require_programs
-from nova0.host.volumes.serving import NODE
 from nova0.host.volumes.storage_daemon import Refused
 from nova0.objects.backup import Bitmaps
-from nova0.objects.errors import NoSpace, VolumeError, VolumeNotFound
+from nova0.objects.errors import CaptureInterrupted, NoSpace, VolumeError, VolumeNotFound
 from nova0.objects.volume import CopyFormat, Pool, Source, Volume
 from nova0.system import atomic_file
 
@@ -256,6 +255,7 @@ class FileVolumeDriver(ServedDriver):
         """Yield the volume's file while no daemon has it open. QEMU cannot resize an image that it exports."""
         with self._serving(volume_id).stopped():
             with contextlib.suppress(FileNotFoundError), self._qemu_img() as qemu_img:
+                refuse_data_file(self._disk(volume_id))
                 # QEMU reverts no image that has a bitmap, and resizes none whose bitmap is inconsistent.
                 copies.remove_bitmaps(qemu_img, self._disk(volume_id))
             yield self._disk(volume_id)
@@ -298,14 +298,14 @@ class FileVolumeDriver(ServedDriver):
                 raise
 
     def _internal(self, volume_id: str, holder: Path, snapshot_id: str, *, make: bool) -> None:
-        """Make or remove a snapshot in that file: by its daemon, where one has it open."""
+        """Make or remove a snapshot in that file: through the QEMU process that has it open, if any."""
         serving = self._serving(volume_id)
         with serving.lock:
-            if serving.daemon.pid and holder.samefile(self._disk(volume_id)):
+            if (volume := serving.open_volume(SNAPSHOT_S)) and holder.samefile(self._disk(volume_id)):
                 command = "blockdev-snapshot-internal-sync" if make else "blockdev-snapshot-delete-internal-sync"
                 try:
-                    serving.daemon.execute(command, {"device": NODE, "name": snapshot_id}, SNAPSHOT_S)
-                except Refused as error:
+                    volume.execute(command, {"device": volume.node, "name": snapshot_id})
+                except (Refused, CaptureInterrupted) as error:
                     raise VolumeError(f"snapshot {snapshot_id}: {error.message}") from None
             else:
                 with self._qemu_img() as qemu_img:
@@ -318,5 +318,7 @@ def _folder(backend: str, argument: str, state_dir: Path) -> Path:
 
 def _named(qemu_img: QemuImg, path: Path, disk_format: str = "qcow2") -> str:
     """Its format is given, and no backing file that its header names is opened."""
+    if disk_format == "qcow2":
+        refuse_data_file(path)
     node = qemu_img.node(path, disk_format)
     return "json:" + json.dumps({**node, "backing": None} if disk_format == "qcow2" else node)

@@ -29,12 +29,12 @@ class ThinDisk:
     find: Callable[[], LogicalVolume | None]
 
     @contextlib.contextmanager
-    def opened(self) -> Iterator[tuple[dict[str, Any], int]]:
+    def opened(self, flags: int = 0) -> Iterator[tuple[dict[str, Any], int]]:
         if (volume := self.find()) is None:
             raise VolumeError(f"the volume group {self.pool.group} has no logical volume with this volume's tags")
         if not self._is_active(volume):
             self.pool.activate(volume)
-        with self._claimed(volume) as descriptor:
+        with self._claimed(volume, flags) as descriptor:
             self.owner.descriptor(descriptor)
             device = {"driver": "host_device", "filename": f"/proc/self/fd/{descriptor}", "cache": {"direct": True}}
             yield {"driver": "raw", "offset": MARGIN_BYTES, "size": volume.size, "file": device}, descriptor
@@ -48,7 +48,7 @@ class ThinDisk:
         return os.path.exists(f"/dev/{self.pool.path_of(volume)}")
 
     @contextlib.contextmanager
-    def _claimed(self, volume: LogicalVolume) -> Iterator[int]:
+    def _claimed(self, volume: LogicalVolume, flags: int = 0) -> Iterator[int]:
         """Open the device exclusively, until the descriptor is closed here and in the process that inherits it.
 
         The descriptor belongs to a device node without a name. A change of the owner of LVM's own node would expose
@@ -58,7 +58,7 @@ class ThinDisk:
         NODES.mkdir(mode=ownership.FOLDER, exist_ok=True)
         os.mknod(node, stat.S_IFBLK | ownership.FILE, number)
         try:
-            descriptor = os.open(node, os.O_RDONLY | os.O_EXCL)
+            descriptor = os.open(node, flags | os.O_DIRECT | os.O_EXCL)
         except OSError as error:
             if error.errno == errno.EBUSY:
                 raise VolumeError(f"another program is using {path}: stop that program") from None

@@ -63,7 +63,7 @@ class Forwarder:
         self._calls: deque[Callable[[], object]] = deque()
         self._wakeup = os.eventfd(0)
         self._poll.register(self._wakeup, select.POLLIN)
-        self._is_draining = False
+        self._is_draining = self._is_standing_by = False
         self._needs_check = threading.Event()
         self._idle_checks = 0
         self._fail_at = 0.0
@@ -81,6 +81,15 @@ class Forwarder:
         for client in self._clients.values():
             self._watch(client)
         self._flush()
+
+    def stand_by(self) -> bool:
+        """Disconnect from the daemon until a request needs it. Return False if anything is unanswered or unflushed."""
+        if self._pending or self._held or self._journal:
+            return False
+        if self._server:
+            self._close_server(self._server)
+            self._is_standing_by = True
+        return self._is_standing_by
 
     def run(self) -> None:
         """Serve clients until the relay is drained."""
@@ -107,7 +116,7 @@ class Forwarder:
     def _check(self) -> None:
         """Flush old writes, or fail the requests that have waited too long for a connection."""
         self._idle_checks += 1
-        if self._server is None:
+        if self._server is None and not self._is_standing_by:
             if time.monotonic() >= self._fail_at:
                 self._fail_pending()
         elif self._journal:
@@ -189,6 +198,8 @@ class Forwarder:
 
     def _submit(self, requests: list[Request]) -> None:
         """Send requests to the daemon, or queue them while it is unreachable."""
+        if self._server is None:
+            requests = self._handle_offline(requests)
         for request in requests:
             self._last_cookie += 1
             nbd.COOKIE.pack_into(request.message, nbd.COOKIE_OFFSET, self._last_cookie)
@@ -207,6 +218,20 @@ class Forwarder:
             else:
                 if server.unsent:
                     self._watch(server)
+
+    def _handle_offline(self, requests: list[Request]) -> list[Request]:
+        """Answer the flushes that have nothing to flush, and return the requests that need the daemon.
+
+        QEMU flushes all of its block nodes when it pauses a guest, including a node that the guest does not use."""
+        others = []
+        for request in requests:
+            if request.command == nbd.FLUSH and not self._journal:
+                self._answer(request, nbd.SIMPLE_REPLY.pack(nbd.SIMPLE_MAGIC, 0, request.cookie))
+            else:
+                others.append(request)
+        if others and self._is_standing_by:
+            self._begin_reconnect()
+        return others
 
     def _flush(self) -> None:
         """Send a flush of the relay's own if writes are waiting for one and no other flush is in progress."""
@@ -290,9 +315,16 @@ class Forwarder:
             self._answer(request, nbd.failure(request.cookie))
 
     def _on_disconnected(self, server: Channel) -> None:
+        self._close_server(server)
+        self._begin_reconnect()
+
+    def _close_server(self, server: Channel) -> None:
         self._poll.unregister(server.socket)
         server.socket.close()
-        self._server, self._fail_at = None, time.monotonic() + self._reconnect_delay_s
+        self._server = None
+
+    def _begin_reconnect(self) -> None:
+        self._is_standing_by, self._fail_at = False, time.monotonic() + self._reconnect_delay_s
         self._check_later()
         threading.Thread(target=self._reconnect, daemon=True).start()
 

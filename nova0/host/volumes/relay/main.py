@@ -20,7 +20,7 @@ from nova0.host.volumes.relay.forwarder import Forwarder
 from nova0.host.volumes.relay.journal import Journal
 from nova0.host.volumes.relay.upstream import Upstream
 
-START = "relay-start"
+START, QUERY, STAND_BY = "relay-start", "relay-query", "relay-stand-by"
 
 
 class Monitor:
@@ -30,7 +30,7 @@ class Monitor:
         self._listener, self._context = listener, context
         self.forwarders: queue.SimpleQueue[Forwarder] = queue.SimpleQueue()
         self._forwarder: Forwarder | None = None
-        self._id = ""
+        self._id = self._local_export = ""
 
     def run(self) -> None:
         """Serve one connection at a time."""
@@ -51,14 +51,19 @@ class Monitor:
             journal = Journal(arguments["journal"])
             self._forwarder = Forwarder(listener, upstream, journal, arguments["reconnect_delay_s"])
             self._id = arguments["id"]
+            self._local_export = upstream.names[-1] if upstream.local_socket else ""
             self.forwarders.put(self._forwarder)
+        elif name == STAND_BY and (forwarder := self._forwarder):
+            result: queue.SimpleQueue[bool] = queue.SimpleQueue()
+            forwarder.call(lambda: result.put(forwarder.stand_by()))
+            return result.get()
         elif self._forwarder:  # A relay whose event loop hangs must not answer.
             is_alive = threading.Event()
             self._forwarder.call(is_alive.set)
             is_alive.wait()
         if name == "query-block-exports":
             return [{"id": self._id}] if self._forwarder else []
-        return {}
+        return self._local_export if name == QUERY else {}
 
 
 def main() -> None:

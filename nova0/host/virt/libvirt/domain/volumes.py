@@ -16,7 +16,7 @@ from nova0.host.virt.libvirt import guest_xml, platform_xml
 from nova0.host.virt.libvirt.domain import backup, guest_agent, nbd_disks
 from nova0.host.virt.libvirt.library import libvirt
 from nova0.host.virt.libvirt.migration.block_copy import BlockCopies
-from nova0.host.virt.volumes import GuestVolumes, RbdSource, VolumeSource
+from nova0.host.virt.volumes import GuestMonitor, GuestVolumes, RbdSource, VolumeSource
 from nova0.objects.errors import DriverError
 from nova0.objects.volume import AttachedVolume
 from nova0.system.packages import install_hint
@@ -39,6 +39,10 @@ class DomainVolumes(GuestVolumes):
     on_guest: Callable[[str, str, Callable[[Any], Any]], Any]
     slow: AbstractContextManager[Any]
     sent_freeze: dict[str, bool]
+    monitor_of: Callable[[str], GuestMonitor] | None = None
+
+    def monitor(self, uuid: str) -> GuestMonitor | None:
+        return self.monitor_of(uuid) if self.monitor_of else None
 
     def mirrors(self) -> BlockCopies:
         return BlockCopies(self.host, self.on_guest, self.slow, give_key)
