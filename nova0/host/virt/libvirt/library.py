@@ -33,6 +33,13 @@ def require_library(host: str) -> None:
         ) from error
 
 
+def can_pass_descriptors() -> bool:
+    """Return whether `execute_qmp` accepts a descriptor, which needs libvirt 8.2."""
+    import libvirt_qemu
+
+    return hasattr(libvirt_qemu, "qemuMonitorCommandWithFiles")
+
+
 def execute_qmp(domain: Any, command: str, arguments: dict[str, Any], descriptor: int | None = None) -> Any:
     """Send a command to a guest's QEMU from a native thread, and return its result. Raise DriverError."""
     import libvirt_qemu
@@ -40,10 +47,8 @@ def execute_qmp(domain: Any, command: str, arguments: dict[str, Any], descriptor
     request = json.dumps({"execute": command, "arguments": arguments})
     if descriptor is None:
         answer = json.loads(libvirt_qemu.qemuMonitorCommand(domain, request, 0))
-    elif hasattr(libvirt_qemu, "qemuMonitorCommandWithFiles"):
-        answer = json.loads(libvirt_qemu.qemuMonitorCommandWithFiles(domain, request, [descriptor], 0)[0])
     else:
-        raise DriverError("passing a file to QEMU needs libvirt 8.2 or later")
+        answer = json.loads(libvirt_qemu.qemuMonitorCommandWithFiles(domain, request, [descriptor], 0)[0])
     if "error" in answer:
         raise DriverError(f"QEMU: {answer['error'].get('desc', answer['error'])}", refused=True)
     return answer["return"]

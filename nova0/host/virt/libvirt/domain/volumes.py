@@ -14,7 +14,7 @@ import gevent
 
 from nova0.host.virt.libvirt import guest_xml, platform_xml
 from nova0.host.virt.libvirt.domain import backup, guest_agent, nbd_disks
-from nova0.host.virt.libvirt.library import libvirt
+from nova0.host.virt.libvirt.library import can_pass_descriptors, libvirt
 from nova0.host.virt.libvirt.migration.block_copy import BlockCopies
 from nova0.host.virt.volumes import GuestMonitor, GuestVolumes, RbdSource, VolumeSource
 from nova0.objects.errors import DriverError
@@ -42,7 +42,7 @@ class DomainVolumes(GuestVolumes):
     monitor_of: Callable[[str], GuestMonitor] | None = None
 
     def monitor(self, uuid: str) -> GuestMonitor | None:
-        return self.monitor_of(uuid) if self.monitor_of else None
+        return self.monitor_of(uuid) if self.monitor_of and can_pass_descriptors() else None
 
     def mirrors(self) -> BlockCopies:
         return BlockCopies(self.host, self.on_guest, self.slow, give_key)
