@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from nova0.host.disk import ownership
+from nova0.host.virt.libvirt.library import execute_qmp
 from tests.descriptors import open_files
 from tests.operations import checker
 from tests.operations.cases import LIVE
@@ -21,6 +22,7 @@ from tests.vm.hosts import run
 from tests.vm.test_operations import real  # noqa: F401 - This is a fixture.
 from tests.vm.test_server_volumes import SUM, extend_and_use, written
 from tests.vm.test_volume_faults import all_are_up, is_sound, with_volume
+from tests.vm.test_volume_moves import cinder
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.root, pytest.mark.full, pytest.mark.timeout(1800)]
@@ -166,6 +168,36 @@ def test_the_option_returns_a_running_guest_to_the_relay(cloud, writer):
     writers.kill_daemon(cloud, cloud.data)
     writer.goes_on()
     restart_agent(cloud)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("bus", ["scsi", "sata", "ide"])
+def test_a_disk_on_another_bus_is_switched_and_keeps_its_limits(cloud, bus, tmp_path):
+    specs = {"name": bus, "consumer": "front-end", "write_bytes_sec": 262144}
+    qos = cinder(cloud, "/qos-specs", {"qos_specs": specs})["qos_specs"]["id"]
+    kind = cinder(cloud, "/types", {"volume_type": {"name": bus}})["volume_type"]["id"]
+    cloud.request("GET", f"/volume/v3/qos-specs/{qos}/associate?vol_type_id={kind}")
+    run("qemu-img", "create", "-f", "qcow2", blank := str(tmp_path / "blank.qcow2"), "8M")
+    cloud.nova0("image", "add", blank, "--name", bus)
+    [(image,)] = cloud.sql("SELECT id FROM image WHERE name = ?", bus)
+    headers = {"Content-Type": "application/openstack-images-v2.1-json-patch"}
+    change = {"op": "add", "path": "/hw_disk_bus", "value": bus}
+    assert cloud.session.patch(f"{cloud.url}/image/v2/images/{image}", json=[change], headers=headers).ok
+    mapping = {"source_type": "volume", "destination_type": "volume", "uuid": cloud.new_volume(volume_type=bus)}
+    server = cloud.boot(name=bus, host="lab2", imageRef=image, block_device_mapping_v2=[mapping])
+    with cloud.libvirt("lab2") as connection:
+        domain = connection.lookupByUUIDString(server)
+
+        def direct_disks():
+            disks = [one["inserted"] for one in execute_qmp(domain, "query-block", {})]
+            return [one for one in disks if one["node-name"].startswith("nova0-")]
+
+        [disk] = wait_until(direct_disks, interval_s=0.5)
+        assert domain.XMLDesc().count(f"bus='{bus}'") == 2
+    assert (disk["drv"], disk["bps_wr"], disk["cache"]["direct"]) == ("qcow2", 262144, True)
+    assert len(cloud.request("GET", f"/v2.1/servers/{server}/diagnostics").json()["disk_details"]) == 2
+    cloud.do(server, "suspend")
+    cloud.do(server, "forceDelete")
 
 
 def test_the_volume_is_closed_by_a_detach_and_opened_again_after_a_start(cloud):
