@@ -74,12 +74,12 @@ class LocalVolumes:
         if monitor is None or not (name := self._connectors.local_export(attachment_id)):
             self._attempts[attachment_id] = MAX_ATTEMPTS
             return
-        serving = self._connectors.machine.serving_of(name)
-        if not (serving and serving.can_hand_over(name) and self._is_running(uuid)):
+        source = self._disks.source_of(name)
+        if not (source and self._is_running(uuid)):
             self._attempts[attachment_id] = attempts
             return
         state = direct.State(server=uuid, attachment_id=attachment_id, export_name=name)
-        serving.hand_over(state, monitor, partial(self._connectors.stand_by, attachment_id))
+        source.hand_over(state, monitor, partial(self._connectors.stand_by, attachment_id))
         if attachment_id in self._disks:
             self.reset(attachment_id)
 

@@ -7,9 +7,9 @@ import logging
 import os
 import posix
 import secrets
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
 import gevent
 import msgspec
@@ -53,6 +53,14 @@ class State(msgspec.Struct, kw_only=True):
     device: str = ""
     relay_node: str = ""  # This is libvirt's block node, which is connected to the relay.
     options: dict[str, Any] = {}  # These are the options of the volume's own block node.
+
+
+class Source(Protocol):
+    """Hands a volume to a guest. `Serving` implements this."""
+
+    def can_hand_over(self, export_name: str) -> bool: ...
+
+    def hand_over(self, state: State, monitor: GuestMonitor, stand_by: Callable[[], bool]) -> None: ...
 
 
 class DirectDisk:
@@ -241,6 +249,7 @@ class DirectDisks:
 
     def __init__(self) -> None:
         self.state_dir = Path()
+        self.pools: list[Mapping[str, Source]] = []  # Each pool adds its volumes, by ID.
         self.by_attachment: dict[str, DirectDisk] = {}
 
     def open(self, state_dir: Path, monitor_of: Callable[[str], GuestMonitor | None]) -> None:
@@ -263,6 +272,10 @@ class DirectDisks:
 
     def __contains__(self, attachment_id: str) -> bool:
         return attachment_id in self.by_attachment
+
+    def source_of(self, export_name: str) -> Source | None:
+        """Return the volume that the guest with this export could open now."""
+        return next((one for pool in self.pools for one in pool.values() if one.can_hand_over(export_name)), None)
 
     def of_volume(self, volume_id: str) -> DirectDisk | None:
         """Return the disk of a volume, by the volume's ID in its pool."""

@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
 
 from nova0.drivers.findings import Finding, Look
 from nova0.host.disk import overlay
@@ -20,9 +20,6 @@ from nova0.objects.errors import ImageUnusable, NotSupported
 from nova0.objects.host import Trouble
 from nova0.objects.image import ImageRef
 from nova0.objects.volume import CopyFormat, Export, Pool, Source, Targets, Volume
-
-if TYPE_CHECKING:
-    from nova0.host.volumes.serving import Serving
 
 GIB = 1024**3
 CAPTURE_SNAPSHOT = "00000000-0000-4000-8000-000000000000"
@@ -40,19 +37,11 @@ class Machine:
     credentials: Credentials
     local_servers: list[Callable[[Export], Path | None]] = field(default_factory=list)  # Drivers add themselves.
     reserved_ports: list[Callable[[], set[int]]] = field(default_factory=list)  # Each pool lists its TCP ports.
-    servings: list[dict[str, Serving]] = field(default_factory=list)  # Each pool adds its volumes, by ID.
     direct_disks: DirectDisks = field(default_factory=DirectDisks)
 
     def local_socket(self, export: Export) -> Path | None:
         """Ask this host's pools to serve an export on a UNIX socket when they can, and return that socket's path."""
         return next(filter(None, (serve(export) for serve in self.local_servers)), None)
-
-    def serving_of(self, export_name: str) -> Serving | None:
-        """Return the object that serves an export from one of this host's pools."""
-        for serving in (one for pool in self.servings for one in pool.values()):
-            if serving.wanted and any(export.name == export_name for export in serving.wanted.exports):
-                return serving
-        return None
 
 
 @dataclass(frozen=True)

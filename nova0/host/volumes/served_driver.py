@@ -35,7 +35,7 @@ class ServedDriver(VolumeDriver):
     def __init__(self, backend: str, argument: str, machine: Machine) -> None:
         super().__init__(backend, argument, machine)
         self._servings: dict[str, Serving] = {}
-        machine.servings.append(self._servings)
+        machine.direct_disks.pools.append(self._servings)
         machine.local_servers.append(self._serve_locally)
         machine.reserved_ports.append(lambda: {one.wanted.port for one in self._servings.values() if one.wanted})
 

@@ -121,7 +121,7 @@ class Serving:
     def can_hand_over(self, export_name: str) -> bool:
         """Return whether a guest with this export could open the volume now, without interrupting other work."""
         is_idle = self._settled and not self._is_copied and not self.lock.locked()
-        return is_idle and self.daemon.pid is not None and self._is_only_writer(export_name)
+        return is_idle and self._is_only_writer(export_name) and self.daemon.pid is not None
 
     def hand_over(self, state: direct.State, monitor: GuestMonitor, stand_by: Callable[[], bool]) -> None:
         """Replace the daemon with the guest's QEMU, if that is possible now. `stand_by` disconnects the relay."""

@@ -48,7 +48,7 @@ def hand_over(lab):
     lab.volume, lab.local = lab.create(), an_export("store")
     lab.socket, connectors = lab.connect(*lab.export(lab.volume, lab.local)), lab.machines["store"].connectors
     state = direct.State(server=new_id(), attachment_id=lab.socket.name, export_name=lab.local.name)
-    serving = connectors.machine.serving_of(connectors.local_export(lab.socket.name))
+    serving = connectors.machine.direct_disks.source_of(connectors.local_export(lab.socket.name))
     return partial(serving.hand_over, state, stand_by=partial(connectors.stand_by, lab.socket.name))
 
 
