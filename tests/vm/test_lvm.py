@@ -1,6 +1,5 @@
-"""Tests the lvm volume driver in an emulated machine, whose kernel has device-mapper. It also enforces AppArmor."""
+"""Tests the lvm volume driver in an emulated machine, whose kernel has device-mapper. A real guest runs outside it."""
 
-import json
 import os
 import signal
 import subprocess
@@ -13,7 +12,6 @@ from tests.vm.hosts import run
 from tests.vm.test_debian13 import FRESH, INSTALL, VM_ADDRESS, connect_options
 from tests.vm.test_operations import RealCloud
 from tests.vm.test_three_hosts import Lab
-from tests.vm.test_volume_moves import cinder
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.root, pytest.mark.long, pytest.mark.timeout(7200)]
@@ -22,7 +20,7 @@ SLOWLY = {"timeout_s": 1200, "interval_s": 3}
 SETUP = """
     mkdir -p /etc/nova0
     printf '[DEFAULT]\\nstart_timeout_s = 900\\nwatchdog_s = 300\\n' > /etc/nova0/nova0.conf
-    printf 'volume_backends = thin:lvm:lab/nova0,dir:file\\n[libvirt]\\nvirt_type = qemu\\n' >> /etc/nova0/nova0.conf
+    printf 'volume_backends = thin:lvm:lab/nova0\\n[libvirt]\\nvirt_type = qemu\\n' >> /etc/nova0/nova0.conf
     truncate --size 7G /var/thin
     vgcreate lab "$(losetup --find --show /var/thin)"
     lvcreate --type thin-pool --size 6G --name nova0 lab
@@ -108,41 +106,6 @@ class TestCloud:
         volume("migrate", "data", "lab1")
         assert writer.found_in(exported(cloud, "data", tmp_path), early) < writer.acknowledged()
 
-    def test_a_guest_in_the_machine_opens_its_volumes_under_apparmor(self, cloud, box, tmp_path):
-        """The guest has no operating system, so QEMU's monitor writes to its devices."""
-        kind = {"name": "dir", "extra_specs": {"volume_backend_name": "dir"}}
-        assert cloud.request("POST", "/volume/v3/types", {"volume_type": kind}).ok
-        ids = {name: cloud.new_volume(name=name, volume_type=name) for name in ("lvm", "dir")}
-        cinder(cloud, f"/volumes/{ids['lvm']}/action", {"os-set_bootable": {"bootable": True}})
-        root = {"source_type": "volume", "destination_type": "volume", "uuid": ids["lvm"], "boot_index": 0}
-        server = cloud.boot(name="inside", host="box", imageRef="", block_device_mapping_v2=[root])
-        cloud.nova0("volume", "attach", "dir", "inside")
-        monitor = f"virsh qemu-monitor-command {server}"
-
-        def direct_devices():
-            disks = json.loads(box(f"{monitor} query-block"))["return"]
-            return [one["qdev"] for one in disks if one["inserted"]["node-name"].startswith("nova0-")]
-
-        def write(number):
-            wait_until(lambda: len(direct_devices()) == 2, lambda: box("dmesg | tail"), timeout_s=300, interval_s=3)
-            for device in direct_devices():
-                box(f"""{monitor} --hmp 'qemu-io -d {device} "write -P {number} {number}M 64k"'""")
-
-        write(1)
-        assert not box("pgrep qemu-storage", check=False)
-        for name in ids:
-            run("qemu-io", "-c", "read -P 1 1M 64k", str(exported(cloud, name, tmp_path)))
-            cloud.nova0("volume", "snapshot", name, name)
-        write(2)
-        for name in ids:
-            cloud.nova0("volume", "extend", name, "2")
-        cloud.wait_idle()
-        write(3)
-        cloud.do(server, "forceDelete")
-        (later := tmp_path / "later").mkdir()
-        for name in ids:
-            run("qemu-io", *(f"-cread -P {n} {n}M 64k" for n in (1, 2, 3)), str(exported(cloud, name, later)))
-
     @pytest.mark.covers("S254")
     def test_a_guest_keeps_its_writes_through_a_hundred_kills_and_a_power_cut(self, cloud, box, tmp_path):
         data = cloud.new_volume(name="killed", size=2, volume_type="lvm")
@@ -180,3 +143,8 @@ def exported(cloud, name, directory):
 
 def test_the_driver_passes_its_contract_and_protects_the_pool(box):
     print(box(f"cd /srv/nova0; {PYTHON} -m pytest --timeout=1800 --tier=full tests/vm/debian13_lvm.py"))
+
+
+def test_a_kvm_guest_opens_local_volumes_with_apparmor_enforcing(box):
+    pytest_run = f"NOVA0_LIBVIRT__VIRT_TYPE=kvm {PYTHON} -m pytest --timeout=1800 --tier=full"
+    print(box(f"cd /srv/nova0; {pytest_run} tests/vm/debian13_direct.py"))
