@@ -78,6 +78,7 @@ def table(devices: Collection[links.Device]) -> Table:
     }
     rules = [
         hook("filter", "forward", "filter"),
+        'iifname "n0b*" accept',  # This spares the frames of guest networks the set lookups.
         "iif . oif @within accept",  # With bridge-nf-call-iptables=1, bridged frames pass this hook too.
         "ct status dnat accept",  # Another program forwards this port on purpose.
         "iif @nics oif @nics counter drop",

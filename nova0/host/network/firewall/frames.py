@@ -23,6 +23,7 @@ _MAPS = ("entering", "senders", "leaving")
 _ND = "icmpv6 type { nd-router-solicit, nd-neighbor-solicit, nd-neighbor-advert }"
 _TARGET = "@th,64,128"  # of a neighbour solicitation or advertisement
 _DNS = "meta l4proto { tcp, udp } th"
+_IPV4_BUT_DHCP = "meta protocol ip th dport != 67-68"  # Most frames match this, and skip the rules for ARP and IPv6.
 
 
 def table(parts: Iterable[Table]) -> Table:
@@ -53,7 +54,7 @@ def of_network(view: NetworkView) -> Table:
     """A network's chains, sets and elements of the maps. Raises NetworkError."""
     network, made = _Network(view), Table()
     word, groups = network.word, Groups(made, network.word)
-    entering = {network.way_out: f"from_tunnel_{word}"} | {port.door: f"passing_{word}" for port in view.router_ports}
+    entering = {network.way_out: f"from_tunnel_{word}"}
     leaving, senders = {network.way_out: f"to_tunnel_{word}", view.door: f"to_gateway_{word}"}, {}
     made.chains |= network.chains()
     made.sets[f"ports_{word}"] = Set.of("type ether_addr", (port.mac.lower() for port in view.ports))
@@ -98,13 +99,10 @@ class _Network:
 
     def chains(self) -> dict[str, list[str]]:
         view, word = self.view, self.word
-        others = {pair.mac.lower() for port in view.ports for pair in port.pairs}
-        ours = f"ether daddr != @ports_{word}" + (f" ether daddr != {any_of(sorted(others))}" if others else "")
         routed = [ip for port in view.router_ports for ip in port.ips]
         return {
             f"from_guests_{word}": [*self._not_as_infrastructure(), f"goto steering_{word}"],
             f"steering_{word}": self.steering,
-            f"passing_{word}": [f"{ours} meta mark set {marks.UNTRACKED}"],
             f"from_tunnel_{word}": self._from_wire() if view.segment else self._from_tunnel(),
             f"to_tunnel_{word}": self._to_wire() if view.segment else self._to_tunnel(),
             f"to_gateway_{word}": [
@@ -153,10 +151,11 @@ class _Network:
 
     def _from_tunnel(self) -> list[str]:
         kinds = ((ARP_ACROSS, "arp"), (ND_ACROSS, "ip6")) if self.moving else ()
+        from_guest = f"ip saddr != {{}} ether saddr != {self.view.gateway_mac}"
         return [
+            *_each(f"{_IPV4_BUT_DHCP} {from_guest} accept", self.infrastructure, 4),
             *(f"ether type {as_} ether type set {kind} meta mark set {marks.QUESTION} accept" for as_, kind in kinds),
             *self._served_here(),
-            f"jump passing_{self.word}",
             *([f"ether saddr {any_of(self.routers)} accept"] if self.routers else []),
             *self._not_as_infrastructure(),
         ]
@@ -166,6 +165,7 @@ class _Network:
         return [
             f"ether saddr {view.gateway_mac} drop",
             f'iifname "{view.vxlan}" ether daddr != @ports_{self.word} drop',  # passed on is what follows a guest
+            f"{_IPV4_BUT_DHCP} return",
             *_each("arp operation request arp daddr ip {} drop", self.infrastructure, 4),
             *self._served_here(),
             *_each(f"arp operation reply arp saddr ip {{}} {across}", self.moving, 4),
@@ -178,7 +178,7 @@ class _Network:
         return [f"ip daddr {METADATA} ether daddr set {self.view.gateway_mac}"] if self.view.segment else []
 
     def _from_wire(self) -> list[str]:
-        return [*self._served_here(), *self._not_as_infrastructure(), f"jump passing_{self.word}"]
+        return [*self._served_here(), *self._not_as_infrastructure()]
 
     def _to_wire(self) -> list[str]:
         """Nothing of the namespace or for it; and nothing that a host would take for a tunnel's, or for a lease."""

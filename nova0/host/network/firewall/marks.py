@@ -5,7 +5,6 @@ The bridge family knows ports and no connections; the inet family, which the bri
 
 _OURS = 0x6E300000
 ANY = f"meta mark & 0xffff0000 == {_OURS:#x}"
-UNTRACKED = f"{_OURS + 1:#x}"  # it only passes this host, which sees half of its connection
 REPLY = f"{_OURS + 2:#x}"  # it goes towards who began its connection
 RELATED = f"{_OURS + 3:#x}"  # an ICMP error about a connection
 INVALID = f"{_OURS + 4:#x}"

@@ -64,15 +64,13 @@ def _bridged() -> dict[str, list[str]]:
         "arriving": [
             hook("filter", "prerouting", "raw"),
             _FROM_OTHER_DEVICES,
-            "ct zone set iifname map @zones goto untracked",
+            "ct zone set iifname map @zones accept",
             "iifname @uplinks fib daddr type local drop",  # before a port of the host's own is handed on
         ],
-        "untracked": [f"meta mark {marks.UNTRACKED} notrack", "meta pkttype { broadcast, multicast } notrack"],
+        "mark_replies": [f"ct direction reply meta mark set {marks.REPLY}"],
         "marking": [
-            "ct state new,established ct direction original accept",
             f"ct state invalid meta mark set {marks.INVALID} accept",
             f"ct state related meta mark set {marks.RELATED} accept",
-            f"ct direction reply meta mark set {marks.REPLY}",
         ],
         # the NAT of other programs on this host is for its own addresses, which guests may have too: the first to
         # speak of a connection settles it, and here it is settled as it stands
@@ -106,6 +104,7 @@ def _forwarded(ways: Ways) -> dict[str, list[str]]:
         ],
         "forward": [
             hook("filter", "forward", "filter"),
+            'ct state established,untracked iifname "n0b*" oifname "n0b*" goto mark_replies',
             "iifname . oifname @within goto marking",
             "iifname @bridges drop",
             "oifname @bridges drop",
