@@ -92,7 +92,7 @@ class Builder(NetworkDriver):
     def _mend_host(self, changed: bool = True) -> None:
         if self._routers.with_uplink or any(self._gateways.has_uplink(view) for view in self._views.values()):
             self._forwarding.turn_on()
-        if (not self._firewall.is_intact() or changed) and (
+        if (self._firewall.is_outdated() or changed) and (
             self._views or self._routers.views or self._firewall.has_rules or self._forwarding.enabled_by_nova0()
         ):
             self._load_rules()

@@ -31,7 +31,8 @@ class KernelEvents:
 
     def __init__(self, table: str, place: Namespace | None = None) -> None:
         self._table, self._whole = table.encode() + b"\0", place is not None
-        self._foreign_rules = False
+        self.foreign_changes = 0  # This counts the changes that `rules` has seen in other programs' tables.
+        self._reported_changes = 0
 
         def listen() -> tuple[_socket.socket, _socket.socket]:
             groups = (
@@ -59,13 +60,13 @@ class KernelEvents:
                 found, ours = found + ours, False
             else:
                 ours |= kind == _LOST or self._table in body
-                self._foreign_rules |= kind not in _SET_ELEMENTS and b"nova0_" not in body
+                self.foreign_changes += kind not in _SET_ELEMENTS and b"nova0_" not in body
         return found + ours
 
     def foreign_rules(self) -> bool:
         """Return whether `rules` has seen a change in another program's tables since this method was last called."""
-        changed, self._foreign_rules = self._foreign_rules, False
-        return changed
+        before, self._reported_changes = self._reported_changes, self.foreign_changes
+        return before != self.foreign_changes
 
     def close(self) -> None:
         self._devices.close()

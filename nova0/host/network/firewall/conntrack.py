@@ -38,9 +38,13 @@ SACK_PERM_BE_LIBERAL = 0xA
 
 def read(zone: int, port: Port) -> list[TrackedConnection]:
     """Return at most MAX_CONNECTIONS of the port's established connections. Raise NetworkError or OSError."""
-    addresses = _addresses(port)
+    return list(islice(established(zone, _addresses(port)), MAX_CONNECTIONS))
+
+
+def established(zone: int, addresses: set[str]) -> Iterator[TrackedConnection]:
+    """Yield the established connections from or to one of the addresses. Raise NetworkError or OSError."""
     found = (one for family in {"ipv6" if ":" in ip else "ipv4" for ip in addresses} for one in _list(zone, family))
-    return list(islice((one for one in found if addresses & {one.source, one.destination}), MAX_CONNECTIONS))
+    return (one for one in found if addresses & {one.source, one.destination})
 
 
 def create(zone: int, port: Port, connections: list[TrackedConnection]) -> None:

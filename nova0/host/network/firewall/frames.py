@@ -50,14 +50,21 @@ def table(parts: Iterable[Table]) -> Table:
     return made
 
 
-def of_network(view: NetworkView) -> Table:
-    """A network's chains, sets and elements of the maps. Raises NetworkError."""
+def of_network(view: NetworkView, untracked: frozenset[str] = frozenset()) -> Table:
+    """Return a network's chains, sets and elements of the maps. Raise NetworkError.
+
+    Frames between two of the MAC addresses in `untracked` skip conntrack.
+    """
     network, made = _Network(view), Table()
     word, groups = network.word, Groups(made, network.word)
     entering = {network.way_out: f"from_tunnel_{word}"}
     leaving, senders = {network.way_out: f"to_tunnel_{word}", view.door: f"to_gateway_{word}"}, {}
     made.chains |= network.chains()
     made.sets[f"ports_{word}"] = Set.of("type ether_addr", (port.mac.lower() for port in view.ports))
+    skip_conntrack = f"ether daddr @untracked_{word} meta mark set {marks.UNTRACKED}"
+    if untracked:
+        made.sets[f"untracked_{word}"] = Set.of("type ether_addr", untracked)
+        made.chains[f"from_tunnel_{word}"].insert(0, f"ether saddr @untracked_{word} {skip_conntrack}")
     for port in view.ports:
         if port.tap in entering:
             raise NetworkError(f"loading the firewall rules: two ports of network {view.name} have the tap {port.tap}")
@@ -71,6 +78,10 @@ def of_network(view: NetworkView) -> Table:
             usual_sent, usual_received = network.usual(port, received)
             says = [*usual_sent, *says, *_not_as_another_port(made, network, port), *network.may_say(port)]
             hears = [*usual_received, *hears, *network.may_hear(port, received)]
+        elif port.mac.lower() in untracked:
+            # The first rule is a shortcut. The general rule comes last, because steering can change the destination.
+            usual = f"ether saddr {port.mac} ether type ip ip saddr {{}} ip daddr != {METADATA} {skip_conntrack} accept"
+            says = [*_each(usual, network.usual_addresses(port), 4), *says, f"ether saddr {port.mac} {skip_conntrack}"]
         if not port.admin_state_up:
             says = hears = ["drop"]
         made.chains[f"from_{its}"], made.chains[f"to_{its}"] = says, hears
@@ -232,11 +243,15 @@ class _Network:
             return {mac: [*addresses, link_local(mac)] for mac, addresses in found.items()}
         return {mac: [one for one in addresses if ":" not in one] for mac, addresses in found.items()}
 
+    def usual_addresses(self, port: Port) -> list[str]:
+        """Return the IPv4 addresses that need no further anti-spoofing check together with the port's MAC address."""
+        if port.pairs or port.mac.lower() in map(str.lower, (self.view.gateway_mac, *self.routers)):
+            return []
+        return [ip for ip in port.ipv4 if ip not in self.infrastructure]
+
     def usual(self, port: Port, rules: str) -> tuple[list[str], list[str]]:
         """A first line each way for most of a guest's frames, with what its other lines would make of them."""
-        own = [ip for ip in port.ipv4 if ip not in self.infrastructure]
-        if port.pairs or port.mac.lower() in map(str.lower, (self.view.gateway_mac, *self.routers)):
-            return [], []
+        own = self.usual_addresses(port)
         onward = f"goto steering_{self.word}" if self.steering else "accept"
         sent = f"ether saddr {port.mac} ether type ip ip saddr {{}} ip protocol != icmp th sport != 67"
         received = f"ether daddr {port.mac} ether type ip ip daddr {{}}"

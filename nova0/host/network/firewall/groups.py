@@ -38,8 +38,10 @@ class Groups:
         if port.stateful:
             other_way = [rule for rule in port.rules if rule.direction != direction]
             replies = [line for rule in other_way for line in self.allowing(rule, side, reply=True)]
-            known = f"{marks.REPLY} : goto {self._named(f'{verb}_reply', [*replies, rest])}"
-            verdicts = f"{known}, {marks.RELATED} : return, {marks.INVALID} : drop"
+            reply = self._named(f"{verb}_reply", [*replies, rest])
+            verdicts = f"{marks.REPLY} : goto {reply}, {marks.RELATED} : return, {marks.INVALID} : drop"
+            if direction == "egress":  # The guest chooses its ports, so the segment must pass the egress rules too.
+                verdicts += f", {marks.LIKELY_REPLY} : jump {reply}"
             lines.insert(0, f"meta mark != 0 meta mark vmap {{ {verdicts} }}")
         return self._named(verb, [*lines, rest])
 

@@ -16,6 +16,7 @@ VXLAN_PORT = 4789
 ZONES_FROM = 0x4000  # zones of connection tracking below are left to others
 ALL, INTERNET, NONE = "all", "internet", "none"  # the option guest_nat
 _FROM_OTHER_DEVICES = 'iifname != "n0*" accept'  # This spares the host's packets, such as VXLAN, the set lookups.
+_TO_EPHEMERAL_PORT = "tcp sport < 32768 tcp dport >= 32768"
 
 
 @dataclass(frozen=True)
@@ -64,6 +65,7 @@ def _bridged() -> dict[str, list[str]]:
         "arriving": [
             hook("filter", "prerouting", "raw"),
             _FROM_OTHER_DEVICES,
+            f"meta mark {marks.UNTRACKED} notrack accept",  # The kernel ignores notrack once a zone is set.
             "ct zone set iifname map @zones accept",
             "iifname @uplinks fib daddr type local drop",  # before a port of the host's own is handed on
         ],
@@ -71,6 +73,8 @@ def _bridged() -> dict[str, list[str]]:
         "marking": [
             f"ct state invalid meta mark set {marks.INVALID} accept",
             f"ct state related meta mark set {marks.RELATED} accept",
+            # Without this mark, a server that sends first after it got port security would count as the client.
+            f"tcp flags & syn == 0 {_TO_EPHEMERAL_PORT} meta mark set {marks.LIKELY_REPLY}",
         ],
         # the NAT of other programs on this host is for its own addresses, which guests may have too: the first to
         # speak of a connection settles it, and here it is settled as it stands
