@@ -20,7 +20,7 @@ decode = msgspec.msgpack.Decoder().decode
 class MethodCodec:
     """Encodes and decodes for one `Method`; made once per surface and kept."""
 
-    __slots__ = ("_arguments", "_lax", "_names", "_optional", "_result", "row", "shape")
+    __slots__ = ("_arguments", "_lax", "_names", "_optional", "_positional", "_result", "row", "shape")
 
     def __init__(self, row: Method) -> None:
         self.row = row
@@ -33,6 +33,7 @@ class MethodCodec:
         ]
         # the arguments as one record, in the order of the signature; its values are taken out at once
         self.shape = msgspec.defstruct(row.name, fields, kw_only=True, forbid_unknown_fields=True, gc=False)
+        self._positional = msgspec.defstruct(row.name, self._names, gc=False)
         self._arguments = msgspec.msgpack.Decoder(self.shape)
         self._lax = msgspec.msgpack.Decoder(self.shape, strict=False)
         self._result = msgspec.msgpack.Decoder(row.returns)
@@ -41,7 +42,7 @@ class MethodCodec:
         """What the caller wrote, by name. Raises TypeError as a plain call of the method would."""
         names = self._names
         if len(args) == len(names) and not kwargs:
-            return encode(dict(zip(names, args, strict=True)))
+            return encode(self._positional(*args))
         if len(args) > len(names):
             raise TypeError(f"{self.row.name}() takes {len(names)} arguments but {len(args)} were given")
         if args:

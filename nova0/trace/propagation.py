@@ -36,8 +36,7 @@ def received(text: object = None) -> str:
     """The traceparent of our own span for what somebody asked with this one: the same trace if it is valid, else
     a new one, not sampled."""
     known = parse(text)
-    trace_id, flags = (known[0], known[2]) if known else (_fresh(16), 0)
-    return f"00-{trace_id}-{_fresh(8)}-{flags & SAMPLED:02x}"
+    return _new_span(known[0], known[2]) if known else _new_span(_fresh(16), 0)
 
 
 def onward(context: dict[str, Any] | None) -> dict[str, Any]:
@@ -47,9 +46,10 @@ def onward(context: dict[str, Any] | None) -> dict[str, Any]:
         return {}
     if KEY not in context:
         return context
-    if parse(context[KEY]) is None:
+    known = parse(context[KEY])
+    if known is None:
         return {key: value for key, value in context.items() if key != KEY}
-    return {**context, KEY: received(context[KEY])}
+    return {**context, KEY: _new_span(known[0], known[2])}
 
 
 def carried(context: Mapping[str, Any]) -> dict[str, str]:
@@ -61,6 +61,10 @@ def shown(text: object) -> str:
     """For log lines: "trace=ID/SPAN", or nothing."""
     known = parse(text)
     return f"trace={known[0]}/{known[1]}" if known else ""
+
+
+def _new_span(trace_id: str, flags: int) -> str:
+    return f"00-{trace_id}-{_fresh(8)}-0{flags & SAMPLED}"
 
 
 def _fresh(size: int) -> str:

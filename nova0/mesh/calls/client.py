@@ -178,9 +178,9 @@ class CallClient:
                 asked, answered_by,
             )  # fmt: skip
             answered = True
-            if isinstance(outcome, UnknownMethod) and outcome.data.get("unserved") and not (host or node):
-                raise Unreachable(outcome.message)  # The chosen node has restarted without the topic.
             if isinstance(outcome, Exception):
+                if isinstance(outcome, UnknownMethod) and outcome.data.get("unserved") and not (host or node):
+                    raise Unreachable(outcome.message)  # The chosen node has restarted without the topic.
                 raise outcome
             tally.took(time.monotonic() - started)
             return outcome
@@ -326,7 +326,7 @@ class CallClient:
         asked: list[str],
     ) -> tuple[bool, Any]:
         link = self._links.to(peer)
-        pending = Pending(message, Waiter(), on_progress, max(0.0, min(idle_s, end - now)), end, now, now)
+        pending = Pending(message, Waiter(), on_progress, idle_s, end, now, now)
         self._asked[link] = peer
         self._sweep_on()
         try:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import logging
+import operator
 import os
 import time
 from collections.abc import Callable, Iterable
@@ -118,7 +119,7 @@ class CallServer:
         self.running = 0
         self._running_of: dict[str, int] = {}  # host -> those of its callers
         self.leaving = self._shut = False
-        self._pool = GreenletPool(self._work)
+        self._pool = GreenletPool(operator.call)
         self._loop_socket = LoopSocket(
             socket, self._received, routed=True, queue=this.settings.queue, traffic=this.counts.calls
         )
@@ -321,9 +322,6 @@ class CallServer:
             context=call.context,
         )
         return dispatch.delegate(caller, call.delegated_roles, peer.roles) if call.delegated_roles else caller
-
-    def _work(self, function: Callable[..., None], *args: Any) -> None:
-        function(*args)
 
     def execute(self, caller: Caller, call: wire.Call, reply: Reply) -> None:
         """Run, join or repeat one request in the current greenlet; `reply` is answered once."""

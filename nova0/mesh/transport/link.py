@@ -189,7 +189,7 @@ class Link(ABC):
         self.pending.pop(pending.message.id, None)
 
     def _send(self, pending: Pending, now: float) -> None:
-        pending.message.ms_left = max(0, int((pending.deadline - now) * 1000))
+        pending.message.ms_left = int((pending.deadline - now) * 1000) if pending.deadline > now else 0
         assert self._loop_socket is not None
         self._loop_socket.put(pending.message)
         pending.sent = True

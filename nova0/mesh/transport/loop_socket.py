@@ -248,8 +248,12 @@ class LoopSocket:
                     self._arm()
                     self.flush()
                     return
+                if self._turn and left == self._budget - 1:  # Most turns have one frame, whose answer need not wait.
+                    self.flush()
                 if not self.rest_s:  # of many that came together the next is taken unasked: asking is a system call
                     events = _get(socket, EVENTS)  # type: ignore[assignment]
+            if not (events & READABLE or self._turn or self._blocked):  # The socket was not used since EVENTS.
+                return
 
     def _take_one(self) -> None:
         socket, to = self.socket, b""
