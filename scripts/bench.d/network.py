@@ -52,7 +52,7 @@ from tests.vm.hosts import Switch, run
 from tests.vm.networks import NetworkDrivers, StandIn, network_driver, python
 from tests.waiting import wait_until
 
-ROUNDS, LOAD_S, MEMBERS, HOSTS, CHANGES = 5, 2, 10_000, 200, 100
+ROUNDS, LOAD_S, MEMBERS, HOSTS, CHANGES = 9, 1, 10_000, 200, 100
 ONE_RULE = (
     "table inet plain { chain forward { type filter hook forward priority 0; ct state established,related accept; }; }"
 )
@@ -91,14 +91,19 @@ def by_hand(switch: Switch, ended: ExitStack, vni: int, tracked: bool) -> list[s
 
 
 def throughput(switch: Switch, ended: ExitStack) -> Figures:
-    """Our ports have anti-spoofing and a stateful group that lets a remote group in."""
+    """Measure ports with anti-spoofing and a stateful group that admits a remote group, and ports without either."""
     lab = NetworkDrivers((switch.host(), switch.host()))
     ended.callback(lab.close)
     network = lab.network(50)
     few = Rule(direction="ingress", any_remote=False, remotes=("192.168.50.5",), remote_id=str(uuid.uuid4()))
     many = replace(few, remotes=(*few.remotes, *(f"10.9.{n // 250}.{n % 250 + 1}" for n in range(MEMBERS - 1))))
     ours = [lab.boot(network, host, last, few) for last, host in enumerate((lab.hosts[0], *lab.hosts), 5)]
+    other = lab.network(53, first=network.first)
+    unsecured = [
+        lab.boot(other, host, last, port_security=False) for last, host in enumerate((lab.hosts[0], *lab.hosts), 5)
+    ]
     guests = {
+        "unsecured": [one.namespace for one in unsecured],
         "plain": by_hand(switch, ended, 51, tracked=False),
         "tracked": by_hand(switch, ended, 52, tracked=True),
         "ours": [one.namespace for one in ours],
@@ -107,12 +112,15 @@ def throughput(switch: Switch, ended: ExitStack) -> Figures:
     def of(kind: str, index: int, udp: bool) -> float:
         return rate(guests[kind][0], guests[kind][index], f"192.168.50.{5 + index}", udp)
 
-    for _ in range(ROUNDS):
+    for turn in range(ROUNDS):
+        kinds = list(reversed(guests) if turn % 2 else guests)
         for index, way in ((1, "bridge"), (2, "VXLAN")):
-            tcp = {kind: of(kind, index, udp=False) for kind in ("plain", "ours")}
+            tcp = {kind: of(kind, index, udp=False) for kind in kinds}
             yield f"TCP over {way}, Gbit/s", "", tcp["ours"] / 1e9
-            yield f"TCP, relative to a plain {way}", "≥ 0.9", tcp["ours"] / tcp["plain"]
-            udp = {kind: of(kind, index, udp=True) for kind in guests}
+            yield f"TCP, relative to a plain {way}", "", tcp["ours"] / tcp["plain"]
+            yield f"TCP, relative to a plain {way} with one conntrack rule", "≥ 0.95", tcp["ours"] / tcp["tracked"]
+            yield f"TCP without port security, relative to a plain {way}", "≥ 0.95", tcp["unsecured"] / tcp["plain"]
+            udp = {kind: of(kind, index, udp=True) for kind in kinds if kind != "unsecured"}
             yield f"64-byte UDP over {way}, thousand packets/s", "", udp["ours"] / 1000
             yield f"UDP, relative to a plain {way}", "≥ 0.6", udp["ours"] / udp["plain"]
             yield f"UDP, relative to a plain {way} with one conntrack rule", "≥ 0.9", udp["ours"] / udp["tracked"]

@@ -37,6 +37,8 @@ PEERS_VENV = Path(os.environ.get("NOVA0_BENCH_VENV", ROOT / ".venv-bench"))
 SUBSCRIBERS, SUBSCRIBER_PROCESSES = 50, 2
 SIZES = ("65536", "1048576")
 WORKLOADS = ("call", "many", "cast", *SIZES, "fanout", "memory")
+# Each placement gives the index of a role's CPU. The time of one call differs severalfold between them.
+PLACEMENTS = {"any": {}, "same": {"server": 0, "client": 0}, "separate": {"server": 0, "client": -1}}
 
 
 class Peer(NamedTuple):
@@ -102,7 +104,7 @@ GOALS = (
     Goal("calls/s at 64 in flight, relative to raw without encryption", "many.per_s", "raw", least=1.2),
     Goal("calls/s at 64 in flight, relative to oslo.messaging", "many.per_s", "oslo.messaging", least=80),
     Goal("calls/s at 64 in flight, relative to the fastest other library", "many.per_s", "", least=1.0),
-    Goal("p50 of one call, relative to raw", "call.p50_us", "raw", most=2.0),
+    Goal("p50 of one call, relative to raw", "call.p50_us", "raw", most=1.7),
     Goal("p50 of one call, relative to raw (stretch)", "call.p50_us", "raw", most=1.5),
     Goal("casts/s, relative to raw", "cast.per_s", "raw", least=2.0),
     Goal("fan-out to 50, relative to NATS, with CURVE", "fanout.per_s", "nats-py", least=1.5),
@@ -128,11 +130,12 @@ GOALS = (
 class Child:
     """One worker process."""
 
-    def __init__(self, role: str, peer: Peer, place: dict[str, Any]) -> None:
+    def __init__(self, role: str, peer: Peer, place: dict[str, Any], cpu: int | None) -> None:
+        pin = [] if cpu is None else ["taskset", "--cpu-list", str(sorted(os.sched_getaffinity(0))[cpu])]
         self._errors = tempfile.TemporaryFile()  # noqa: SIM115
         self._rest = b""
         self.process = subprocess.Popen(
-            [str(python_of(peer)), str(ADAPTERS / "worker.py"), role, peer.adapter, json.dumps(place)],
+            [*pin, str(python_of(peer)), str(ADAPTERS / "worker.py"), role, peer.adapter, json.dumps(place)],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=self._errors,
@@ -360,7 +363,7 @@ class Bench:
         return place | peer.place
 
     def _start(self, role: str, peer: Peer, place: dict[str, Any]) -> Child:
-        self._children.append(Child(role, peer, place))
+        self._children.append(Child(role, peer, place, PLACEMENTS[self.options.cpus].get(role)))
         return self._children[-1]
 
     def _end_children(self) -> None:
@@ -542,6 +545,7 @@ def options_of(words: list[str]) -> argparse.Namespace:
     parser.add_argument("--secs", type=float, default=1.0, help="seconds of each timed part (1)")
     parser.add_argument("--in-flight", type=int, default=64, help="calls at once (64)")
     parser.add_argument("--clients", type=int, default=200, help="clients connected for the memory figure (200)")
+    parser.add_argument("--cpus", choices=PLACEMENTS, default="any", help="the CPUs of client and server (any)")
     parser.add_argument("--json", action="store_true", help="print JSON instead of tables")
     parser.add_argument("--no-write", action="store_true", help="do not save the report")
     options = parser.parse_args(words)
@@ -579,7 +583,7 @@ def main(words: list[str]) -> None:
         for who, what in bench.troubles.items():
             print(f"{who}: {what}")
     whole = len(peers) == len(PEERS) and set(options.workloads) == set(WORKLOADS) and options.runs >= 3
-    if whole and not options.no_write:
+    if whole and options.cpus == "any" and not options.no_write:
         write(bench)
 
 
