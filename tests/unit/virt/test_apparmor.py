@@ -60,7 +60,7 @@ def test_the_helper_reads_base_images_and_guests_reach_their_sockets(profiles, i
     rules.install()
     helper, guest = compiled(profiles, apparmor.HELPER), compiled(profiles, "guest")
     assert all(any(one.startswith(path) for one in helper) for path in ("/srv/cache/", "/srv/disks/"))
-    assert len(guest) == 7 and sum(one.startswith(f"{STATE}/") for one in guest) == 5
+    assert len(guest) == 8 and sum(one.startswith(f"{STATE}/") for one in guest) == 5
     passed = ["/mnt/ssd/nova0-volumes/a/disk.qcow2", f"{STATE}/volumes/file/a/disk.qcow2", "/dev/.nova0/a"]
     others = [f"{STATE}/instances/a/disk.qcow2", f"{STATE}/images/_transfers/capture-a-vda", "/dev/dm-1"]
     assert [path for path in passed + others if any(re.fullmatch(one, path) for one in guest)] == passed
@@ -82,7 +82,7 @@ def test_a_path_with_pattern_characters_adds_no_rule_and_matches_itself(profiles
     state = Path('/srv/my "lab" {a,**}\n/** rw, #@{é}')
     apparmor.Rules(state, state / "cache", profiles).install()
     guest = compiled(profiles, "guest")
-    assert len(guest) == 7
+    assert len(guest) == 8
     for path, allowed in ((state / "images/_nbd/a", True), (Path("/srv/other/images/_nbd/a"), False)):
         assert any(re.fullmatch(one.encode(), bytes(path)) for one in guest) == allowed
 

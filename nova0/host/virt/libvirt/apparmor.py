@@ -58,6 +58,7 @@ class Rules:
             '"/{,**/}nova0-volumes/*/disk.qcow2" rwk,',
             '"/dev/.nova0/*" rwk,',
             f'"{state}/images/_passed/*" rwk,',
+            '"/sys/devices/virtual/block/dm-*/queue/zoned" r,',  # QEMU reads this when it opens a logical volume.
         ]
 
     def _wanted(self) -> dict[Path, list[str]]:
