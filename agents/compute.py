@@ -78,8 +78,9 @@ class ComputeAgent(ComputeAPI):
 
     # the life of a server
 
-    def prepare(self, instance: Instance, networks: list[NetworkPiece]) -> GuestInfo:
-        return prepare.prepare(self._guests, instance, self._views(networks), self.machine.bus.progress)
+    def prepare(self, instance: Instance, networks: list[NetworkPiece], and_start: bool = False) -> GuestInfo:
+        work = start.prepare_and_start if and_start else prepare.prepare
+        return work(self._guests, instance, self._views(networks), self.machine.bus.progress)
 
     def redefine(self, instance: Instance, networks: list[NetworkPiece]) -> None:
         prepare.redefine(self._guests, instance, self._views(networks))

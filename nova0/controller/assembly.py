@@ -22,6 +22,7 @@ from nova0.controller.compute.instance_view import instance_of
 from nova0.controller.compute.metrics import ServerMetrics
 from nova0.controller.conductor.base import OperationContext
 from nova0.controller.conductor.engine import Engine
+from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.changes.batch import ADMINS, change
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow
@@ -33,6 +34,7 @@ from nova0.controller.hosts.liveness import HostLiveness
 from nova0.controller.image import catalogue as images
 from nova0.controller.image import storage
 from nova0.controller.image.cleaner import Cleaner
+from nova0.controller.network.facade import affected_networks
 from nova0.controller.network.routing import changes as routers
 from nova0.controller.notifications.publisher import Publisher
 from nova0.controller.scheduler.hosts import claims
@@ -80,6 +82,7 @@ class Controller:
             cluster_id=cluster_id,
             state_dir=state_dir,
             networks_changed=self.networks.changed,
+            ports_changed=self.networks.ports_changed,
         )
         self.traces = Collector(store, bus, self.liveness)
         self.engine = Engine(self.context, owner, self.traces)
@@ -162,6 +165,7 @@ class NetworkTeller:
     def __init__(self, store: Store, bus: Bus) -> None:
         self._store, self._bus = store, bus
         self._waiting: set[str] = set()
+        self._servers: set[str] = set()
         self._routers: set[str] = set()
         self._mailbox = Mailbox(self._router_changed)
         self._vpns = Mailbox(lambda host: gevent.spawn(bus.stub(NetworkAPI).vpns_changed, host))
@@ -173,6 +177,11 @@ class NetworkTeller:
         self._waiting.update(network_ids)
         if self._waiting:
             self._wakeup.set()
+
+    def ports_changed(self, server: str) -> None:
+        """Announce the networks that a server's ports affect. They are looked up once for all waiting servers."""
+        self._servers.add(server)
+        self._wakeup.set()
 
     def _router_changed(self, router_id: str | None) -> None:
         if router_id:
@@ -198,10 +207,11 @@ class NetworkTeller:
             gevent.sleep(TELL_S)
             self._wakeup.clear()
             ids, router_ids, self._waiting, self._routers = self._waiting, self._routers, set(), set()
+            servers, self._servers = self._servers, set()
             try:
                 for router_id in router_ids:
                     ids.update(self._cast_router(router_id))
-                self._cast_changes(list(ids))
+                self._cast_changes(ids, servers)
             except Exception:
                 log.exception("notifying hosts of changed networks failed; they will notice at their next audit")
 
@@ -211,12 +221,14 @@ class NetworkTeller:
         self._bus.stub(NetworkAPI).router_changed(id, candidates)
         return network_ids
 
-    def _cast_changes(self, ids: list[str]) -> None:
-        columns = (NetworkRow.id, NetworkRow.revision)
-        rows = self._store.read(lambda: list(NetworkRow.select(*columns).where(NetworkRow.id.in_(ids))))
-        revisions = {row.id: row.revision for row in rows}
-        for network_id in ids:
-            self._bus.stub(NetworkAPI).changed(network_id, revisions.get(network_id, 0))
+    def _cast_changes(self, ids: set[str], servers: set[str]) -> None:
+        def revisions() -> dict[str, int]:
+            wanted = ids.union(affected_networks(*servers))
+            rows = NetworkRow.where(f"id IN {placeholders(len(wanted))}", *wanted, names=("id", "revision"))
+            return dict.fromkeys(wanted, 0) | {row.id: row.revision for row in rows}
+
+        for network_id, revision in self._store.read(revisions).items():
+            self._bus.stub(NetworkAPI).changed(network_id, revision)
 
 
 class Guests:

@@ -42,9 +42,10 @@ class ComputeAPI(Surface):
     served_by = HOST
 
     @call(timeout=LONG, allow=CONTROLLER)
-    def prepare(self, instance: Instance, networks: list[NetworkPiece]) -> GuestInfo:  # type: ignore[empty-body]
-        """Fetch the image and create the guest's disks, taps and definition, without starting it. Idempotent.
+    def prepare(self, instance: Instance, networks: list[NetworkPiece], and_start: bool = False) -> GuestInfo:  # type: ignore[empty-body]
+        """Fetch the image and create the guest's disks, taps and definition. Idempotent.
 
+        The guest stays off unless `and_start` is set, which needs service version 8 and has the effect of `start`.
         Each entry in `networks` must be a complete view. The host requests any missing networks. Progress: {"stage":
         "image"|"disk"|"network"|"define", "percent": 0..100}. Raises Stale, NoSpace, ImageUnusable, NetworkError,
         DriverError."""

@@ -27,10 +27,9 @@ BOOT = [  # in this order, with others between them
     ("conductor", "mesh", "compute.prepare"),
     ("mesh", "agent", "prepare"),
     ("agent", "hypervisor", "define"),
-    ("conductor", "mesh", "compute.start"),
-    ("mesh", "agent", "start"),
     ("agent", "conductor", "conductor.may_start"),
     ("agent", "hypervisor", "start"),
+    ("conductor", "conductor", "start"),
     ("conductor", "conductor", "finish"),
 ]
 

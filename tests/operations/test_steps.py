@@ -59,7 +59,7 @@ def test_the_task_state_names_the_step_during_each_call_to_a_host(world, option,
 
 @pytest.mark.covers("S082", "S370")
 def test_a_server_has_its_address_and_its_tap_before_its_guest_starts(world):
-    with world.held("start") as reached:
+    with world.held("host.start.permitted", "within") as reached:
         server = world.create(host="lab1").server
         reached()
         guest = world.guests("lab1")[server]

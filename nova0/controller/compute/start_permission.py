@@ -22,7 +22,10 @@ from nova0.objects.states import VmState
 LEASE_MS = 20_000  # from before the host asked; a guest must be started within it
 
 _MAY_RUN = (VmState.ACTIVE, VmState.RESCUED, VmState.RESIZED)
-_UNDER_WAY = "SELECT kind FROM operation WHERE subject = ? AND state IN ('ready', 'running', 'undoing')"  # UNDER_WAY
+_UNDER_WAY = (  # A boot that has timed out does not count, because it no longer waits for its host.
+    "SELECT kind FROM operation WHERE subject = ? AND state IN ('ready', 'running', 'undoing') "
+    "AND (kind <> 'boot' OR cancel IS NULL)"
+)
 _EVACUATING = _UNDER_WAY + " AND kind = 'evacuate' AND state <> 'undoing' AND NOT past_return"
 
 
@@ -53,7 +56,9 @@ def grant(store: Store, host: str, uuid: str, generation: int) -> int:
         if not wanted and not (row.vm_state in _MAY_RUN and row.task_state is None):
             raise StartRefused(f"{host}: no start was requested for server {uuid}")
         until = now() + LEASE_MS / 1000
-        if not StartPermissionRow.change({"instance_uuid": uuid, "host": host}, until=until):
+        if ahead is not None:
+            StartPermissionRow.change({"instance_uuid": uuid, "host": host}, until=until)
+        else:
             StartPermissionRow.create(instance_uuid=uuid, host=host, until=until)
         return LEASE_MS
 

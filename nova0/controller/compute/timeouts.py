@@ -9,11 +9,12 @@ from functools import partial
 from typing import Any
 
 import msgspec
+import peewee
 from oslo_config import cfg
 
 from nova0.config import declare
 from nova0.controller.conductor import cancellation
-from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.compute_tables import InstanceRow, StartPermissionRow
 from nova0.controller.db.operation_tables import UNDER_WAY, OperationRow
 from nova0.controller.db.store import Store
 from nova0.controller.errors import ApiError
@@ -56,6 +57,8 @@ def end_long_builds(store: Store, seconds: int) -> str:
     due = (_older(store, "boot", seconds) | _older(store, "cell_boot", seconds)) & (
         OperationRow.step.is_null() | OperationRow.step.in_(("schedule", "address", "prepare"))
     )
+    permitted = StartPermissionRow.select().where(StartPermissionRow.instance_uuid == OperationRow.subject)
+    due &= ~peewee.fn.EXISTS(permitted)
     reason = f"The build took over {seconds} s (instance_build_timeout): see the log of its host"
     return each(store, OperationRow, due, lambda row: cancellation.turn_back(row, reason))
 

@@ -56,6 +56,7 @@ class OperationContext:
     cluster_id: str
     state_dir: Path
     networks_changed: Callable[[list[str]], None]
+    ports_changed: Callable[[str], None] = lambda server: None  # It notifies the networks that a server affects.
     services: Services | None = None  # Workflows use it to call services.
     asked: Counter[str] = field(default_factory=Counter)  # host -> operations that wait for its answer
     instead_of_step: Callable[[Operation], RetryAfter | None] = lambda operation: None  # faults on demand

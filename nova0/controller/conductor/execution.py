@@ -11,6 +11,7 @@ import random
 import traceback
 from collections.abc import Callable
 from dataclasses import replace
+from itertools import pairwise
 from typing import Any
 
 import peewee
@@ -138,15 +139,14 @@ class Execution:
         return going_on
 
     def _record_with_next(self) -> bool:
-        """Run the step after the unrecorded one, and record both in one transaction.
+        """Run the steps that share the transaction of the unrecorded one, and record them all.
 
-        If the second step fails, only the first is recorded. The second then runs again and fails in the usual way.
+        If a later step fails, only the first is recorded. The others then run again, and fail in the usual way.
         """
         operation, row = self.operation, self.row
         first, self._unrecorded = self._unrecorded, None
         assert first is not None
-        first_step, second_step = operation.step, first.next or operation.following(operation.step)
-        assert second_step is not None
+        steps, outcomes = [operation.step], [first]
         is_first_at_fault = False
 
         def commit() -> None:
@@ -155,27 +155,32 @@ class Execution:
             if first.commit is not None:
                 first.commit()
             is_first_at_fault = False
-            operation.step_finished(first_step)
-            operation.step_started(second_step)
-            if second.commit is not None:
-                second.commit()
+            for (previous, step), outcome in zip(pairwise(steps), outcomes[1:], strict=True):
+                operation.step_finished(previous)
+                operation.step_started(step)
+                if outcome.commit is not None:
+                    outcome.commit()
 
-        row.step = second_step
         try:
-            with spans.span("conductor", second_step):
-                crash_point(f"{row.kind}.{second_step}.begun")
-                second = getattr(operation, second_step)()
-                crash_point(f"{row.kind}.{second_step}.done")
-                going_on = self._record(replace(second, commit=commit))
+            is_last = False
+            while not is_last:
+                row.step = outcomes[-1].next or operation.following(operation.step)
+                steps.append(operation.step)
+                with spans.span("conductor", operation.step):
+                    crash_point(f"{row.kind}.{operation.step}.begun")
+                    outcomes.append(latest := getattr(operation, operation.step)())
+                    crash_point(f"{row.kind}.{operation.step}.done")
+                    if is_last := not (isinstance(latest, Done) and self._shares_next_commit(latest)):
+                        going_on = self._record(replace(latest, commit=commit))
         except Exception as error:
-            row.step = first_step
+            row.step = steps[0]
             if isinstance(error, StepAgain | FenceLost | StoreUnavailable | peewee.OperationalError):
                 raise
             return self._turn_back(error) if is_first_at_fault else self._record_alone(first)
-        crash_point(f"{row.kind}.{first_step}.committed")
-        crash_point(f"{row.kind}.{second_step}.committed")
+        for step in steps:
+            crash_point(f"{row.kind}.{step}.committed")
         self._acknowledge()
-        for outcome in (first, second):
+        for outcome in outcomes:
             if isinstance(outcome, Done) and outcome.then is not None:
                 outcome.then()
         return going_on

@@ -99,9 +99,9 @@ class ServerOperation(Kind, base.Operation[StateT]):
         """Return a typed stub for a host's compute agent. Its calls retry and fail like `ask`."""
         return intercept(ComputeAPI, partial(self.ask, host, **options))
 
-    def starting(self, host: str) -> ComputeAPI:
+    def starting(self, host: str, **options: Unpack[CallOptions]) -> ComputeAPI:
         """Return a typed stub for calls that need a start permission. They retry and fail like `ask_to_start`."""
-        return intercept(ComputeAPI, partial(self.ask_to_start, host))
+        return intercept(ComputeAPI, partial(self.ask_to_start, host, **options))
 
     def _call_failed(self, host: str, method: str, error: MeshError) -> None:
         if is_own_fault(method, error):
@@ -170,12 +170,12 @@ class ServerOperation(Kind, base.Operation[StateT]):
                 )
                 silent.add(debt.host)
 
-    def ask_to_start(self, host: str, method: str, *args: Any) -> Any:
+    def ask_to_start(self, host: str, method: str, *args: Any, **options: Unpack[CallOptions]) -> Any:
         """`ask`, for methods that need our start permission. Where the host could not get it from us (we were
         away, or it was too slow) nothing was started, and it is asked again. Raises also StartRefused."""
         for _ in range(START_TRIES):
             try:
-                return self.ask(host, method, *args)
+                return self.ask(host, method, *args, **options)
             except StartRefused as error:
                 if not (error.data.get("unanswered") or error.data.get("expired")):
                     raise

@@ -124,10 +124,12 @@ def group_names(instance_uuid: str) -> list[str]:
     return [name for (name,) in DATABASE.rows(_GROUPS_OF_SERVER, (instance_uuid,))]
 
 
-def affected_networks(instance_uuid: str) -> list[str]:
-    """Networks whose hosts are notified of this server's ports: its own, and those with rules that name its groups.
-    For `networks_changed` after a boot; for a delete, ask before `release`."""
-    rows = rows_of(instance_uuid)
+def affected_networks(*instance_uuids: str) -> list[str]:
+    """Return the networks of these servers, and the networks with rules that name their security groups.
+
+    For a delete, call this before `release`."""
+    names = ("network_id", "security_groups")
+    rows = [row for uuid in instance_uuids for row in PortRow.where(OF_SERVER, uuid, names=names)]
     groups = {group for row in rows for group in row.security_groups}
     return sorted({row.network_id for row in rows} | networks_naming(groups))
 

@@ -9,13 +9,14 @@ from __future__ import annotations
 
 import time
 
-from nova0.host.guests.guests import Guests
-from nova0.host.operations import instant
-from nova0.host.operations.prepare import redefine
+from nova0.host.guests.guests import Guests, Progress
+from nova0.host.operations import instant, prepare
 from nova0.host.virt.driver import Found
 from nova0.mesh.errors import Busy, CallTimeout, Unreachable
 from nova0.objects.errors import ControllerUnavailable, Stale, StartRefused
 from nova0.objects.host import GuestInfo
+from nova0.objects.instance import Instance
+from nova0.objects.network.topology import NetworkView
 from nova0.objects.states import PowerState
 from nova0.system.crashpoints import crash_point
 
@@ -29,6 +30,16 @@ def start(guests: Guests, uuid: str, generation: int) -> GuestInfo:
             return guests.info(uuid, found)
         start_with_permission(guests, uuid, generation, found)
         return guests.info(uuid)
+
+
+def prepare_and_start(guests: Guests, instance: Instance, networks: list[NetworkView], progress: Progress) -> GuestInfo:
+    """Prepare and start a new guest. A repeated call does not prepare a guest again that may already have run."""
+    uuid, generation = instance.uuid, instance.generation
+    with guests.work_on(uuid, generation):
+        record = guests.records.get(uuid)
+        if not (record and record.leased and record.generation == generation and guests.driver.find(uuid)):
+            prepare.prepare(guests, instance, networks, progress)
+        return start(guests, uuid, generation)
 
 
 def start_with_permission(guests: Guests, uuid: str, generation: int, found: Found | None) -> None:
@@ -86,4 +97,4 @@ def define_again(guests: Guests, uuid: str, generation: int) -> None:
     instance = guests.conductor().instance(uuid)
     if (instance.uuid, instance.generation) != (uuid, generation):
         raise Stale(f"{guests.host}: server {uuid} is at generation {instance.generation}, not {generation}")
-    redefine(guests, instance, [])
+    prepare.redefine(guests, instance, [])

@@ -42,7 +42,7 @@ from nova0.mesh.errors import MeshError, from_wire  # noqa: E402
 from nova0.mesh.membership.peer import Peer  # noqa: E402
 from nova0.mesh.transport.link import Pending  # noqa: E402
 from nova0.objects.errors import InstanceNotFound  # noqa: E402
-from nova0.objects.host import GuestInfo, HostState  # noqa: E402
+from nova0.objects.host import SERVICE_VERSION, GuestInfo, HostState  # noqa: E402
 from nova0.objects.instance import Instance  # noqa: E402
 from nova0.objects.network.topology import NetworkPiece  # noqa: E402
 from nova0.objects.states import PowerState  # noqa: E402
@@ -94,6 +94,7 @@ class Host(Agent):
             hypervisor_hostname=self.name,
             hypervisor_type="fake",
             hypervisor_version=1000,
+            service_version=SERVICE_VERSION,
             virt_type="fake",
             arch="x86_64",
             vcpus=VCPUS,
@@ -196,12 +197,12 @@ class Compute:
     def __init__(self, host: Host) -> None:
         self._host, self._guests = host, host.guests
 
-    def prepare(self, instance: Instance, networks: list[NetworkPiece]) -> GuestInfo:
+    def prepare(self, instance: Instance, networks: list[NetworkPiece], and_start: bool = False) -> GuestInfo:
         if instance.uuid not in self._guests:
             self._guests[instance.uuid] = [instance.flavor.memory_mb, False]
             now_mb = sum(memory_mb for memory_mb, _ in self._guests.values())
             self._host.most_mb = max(self._host.most_mb, now_mb)
-        return self._host.info(instance.uuid)
+        return self.start(instance.uuid, instance.generation) if and_start else self._host.info(instance.uuid)
 
     def start(self, uuid: str, generation: int) -> GuestInfo:
         if uuid not in self._guests:

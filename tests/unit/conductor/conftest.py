@@ -63,11 +63,11 @@ class ScriptedHost(ComputeAPI):
     def _alone(self, uuid: str) -> RLock:
         return self.locks.setdefault(uuid, RLock())
 
-    def prepare(self, instance: Instance, networks: list[NetworkPiece]) -> GuestInfo:
+    def prepare(self, instance: Instance, networks: list[NetworkPiece], and_start: bool = False) -> GuestInfo:
         with self._alone(instance.uuid):
             self._do("prepare", instance.uuid)
             self.guests_here.setdefault(instance.uuid, PowerState.SHUTDOWN)
-            return self._info(instance.uuid)
+            return self._start(instance.uuid, instance.generation) if and_start else self._info(instance.uuid)
 
     def start(self, uuid: str, generation: int) -> GuestInfo:
         with self._alone(uuid):

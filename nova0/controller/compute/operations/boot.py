@@ -1,7 +1,7 @@
 """Boot: choose a host and claim it, addresses, prepare on the host, start with the controller's permission, finish.
 
-`prepare` starts nothing, so until a start is permitted the server may move to another host at once; once
-granted, only its host can say what became of it (`settle`).
+Until a start is permitted, the server may move to another host at once. Afterwards, only its host can say what became
+of it (`settle`). A current host starts the guest within the call of `prepare`, and an older one needs a second call.
 """
 
 from __future__ import annotations
@@ -32,6 +32,7 @@ from nova0.controller.conductor.operation import (
     StepAgain,
     finish_action,
     message_of,
+    raise_generation,
     record_fault,
     set_instance,
 )
@@ -51,6 +52,7 @@ from nova0.controller.volume import attachments
 from nova0.controller.volume.servers import life, mappings
 from nova0.mesh.errors import CallTimeout, MeshError
 from nova0.objects.errors import ControllerUnavailable, ImageUnusable, NoValidHost, VolumeError
+from nova0.objects.host import GuestInfo
 from nova0.objects.instance import Instance, disk_on
 from nova0.objects.network.topology import NetworkPiece
 from nova0.objects.states import PowerState, TaskState, VmState
@@ -60,6 +62,8 @@ log = logging.getLogger(__name__)
 CLAIM_TRIES = 20  # a claim lost so often in a row is no race any more
 MAX_START_TIMEOUTS = 5  # The start call to a reachable host may time out this many times before ERROR is shown.
 VOLUMES_LOOK_S = 0.5  # how often volumes that are being made are looked at
+ONE_CALL_SERVICE_VERSION = 8  # From this version on, a host prepares and starts a guest in one call.
+_DEFINED = {"stage": "define", "percent": 100}  # A host reports this progress when it has plugged the server's ports.
 
 
 class BootState(State):
@@ -82,6 +86,8 @@ class Boot(ServerOperation[BootState]):
     starts_guest = True
     steps: ClassVar[tuple[str, ...]] = ("schedule", "address", "prepare", "start", "finish")
     _decides: bool = False
+    _has_volumes: bool | None = None  # `schedule` reads this for `address`.
+    _started: GuestInfo | None = None  # This is the host's reply if `prepare` has also started the guest.
     _unclaimed: tuple[str, list[tuple[str, str]]] | None = None  # chosen, and not in the store: see `claims_lost`
     _deciding: ClassVar[dict[str, Event]] = {}  # batches being decided in this process
 
@@ -106,7 +112,9 @@ class Boot(ServerOperation[BootState]):
         if self.row.attempt > CLAIM_TRIES:
             raise Failed("No valid host was found: every selected host ran out of capacity before it could be claimed")
         turn = scheduler.turn()
-        requests, placed, mine = self.context.store.read_short(self._requests)
+        (requests, placed, mine), self._has_volumes = self.context.store.read_short(
+            lambda: (self._requests(), self._read_has_volumes())
+        )
         if mine:  # with the others of its batch
             return Done(commit=lambda: set_instance(self.uuid, task_state=TaskState.NETWORKING), with_next=True)
         try:
@@ -128,7 +136,7 @@ class Boot(ServerOperation[BootState]):
                 raise StepAgain
             try:
                 for request, host, limits, zone in places:
-                    row = InstanceRow.known("uuid", request.uuid)
+                    [row] = InstanceRow.where("uuid = ?", request.uuid, names=("uuid", "host", "task_state", "spec"))
                     if row.host is not None or (row.uuid != self.uuid and row.task_state != TaskState.SCHEDULING):
                         # placed meanwhile by another of its batch, or deleted
                         after_commit(partial(scheduler.refused, host, request.uuid))
@@ -152,7 +160,9 @@ class Boot(ServerOperation[BootState]):
             networks.bind(self.uuid, row.host)
             set_instance(self.uuid, task_state=TaskState.BLOCK_DEVICE_MAPPING if waits else TaskState.SPAWNING)
 
-        waits = self.context.store.read_short(lambda: attachments.of_server(self.uuid))
+        waits = self._has_volumes
+        if waits is None:
+            waits = self.context.store.read_short(self._read_has_volumes)
         return Done(commit=commit, next="await_volumes" if waits else None)
 
     def await_volumes(self) -> Done | RetryAfter:
@@ -171,11 +181,29 @@ class Boot(ServerOperation[BootState]):
         return Done(commit=commit, next="prepare")
 
     def prepare(self) -> Done | RetryAfter:
-        """Image, disks, taps and definition on the host: long, and nothing is started."""
-        row, host = self.placed()
-        instance, views = self._plan()
+        """Create the guest on its host, and start it in the same call if the host supports that."""
+        row, host, instance, views, service_version = self._plan()
+        self.state.is_spare = instances.is_spare(row)
+        is_announced = False
+
+        def announce_ports() -> None:
+            nonlocal is_announced
+            if instance.ports and not is_announced:
+                is_announced = True
+                self.context.ports_changed(self.uuid)
+
+        def progress(value: Any) -> None:
+            if value == _DEFINED:  # Other hosts then learn of the ports while the guest starts.
+                announce_ports()
+            self.progress(value)
+
         try:
-            self.compute(host, on_progress=self.progress).prepare(instance, views)
+            if service_version < ONE_CALL_SERVICE_VERSION or self.state.is_spare:
+                self.compute(host, on_progress=progress).prepare(instance, views)
+            else:
+                self._started = self.starting(host, on_progress=progress).prepare(instance, views, True)
+        except HostSilent as error:
+            return self._unanswered(row, host, error)
         except ControllerUnavailable:  # it asked us for the image while our store was away: no fault of that host's
             self.state.database_outages += 1
             if retry.DATABASE_OUTAGE.is_exhausted(attempts=self.state.database_outages):
@@ -186,25 +214,18 @@ class Boot(ServerOperation[BootState]):
             return RetryAfter(seconds=retry.DATABASE_OUTAGE.pause_s, at_work=True)
         except MeshError as error:
             return self._elsewhere(row, error)
-        self.state.is_spare = instances.is_spare(row)
-        return Done(then=self._tell_networks, next="finish" if self.state.is_spare else None)
+        return Done(then=announce_ports, next="finish" if self.state.is_spare else None, with_next=bool(self._started))
 
     def start(self) -> Done | RetryAfter:
-        """The host asks for permission, then starts the guest."""
-        row, host = self.placed()
-        try:
-            found = self.starting(host).start(self.uuid, row.generation)
-        except HostSilent as error:
-            if not self.context.store.read(lambda: start_permission.held(self.uuid, host)):
+        """Start the guest, unless `prepare` has done so. The host asks for permission first."""
+        if (found := self._started) is None:
+            row, host = self.placed()
+            try:
+                found = self.starting(host).start(self.uuid, row.generation)
+            except HostSilent as error:
+                return self._unanswered(row, host, error)
+            except MeshError as error:
                 return self._elsewhere(row, error)
-            is_slow = isinstance(error.__cause__, CallTimeout) and self.context.liveness.is_alive(host)
-            if is_slow and self.state.start_timeouts < MAX_START_TIMEOUTS:  # Clients stop waiting when they see ERROR.
-                self.state.start_timeouts += 1
-                log.warning("%s is slow to start %s: still waiting", host, self.uuid)
-                return RetryAfter(seconds=0, at_work=True)
-            return self._unsettled(row, error)
-        except MeshError as error:
-            return self._elsewhere(row, error)
         self.state.power_state = int(found.power_state)
         return Done(with_next=True)
 
@@ -252,7 +273,7 @@ class Boot(ServerOperation[BootState]):
         commit: Commit = lambda: set_instance(self.uuid, vm_state=VmState.BUILDING, task_state=TaskState.SPAWNING)  # noqa: E731
         if found is not None and found.power_state == PowerState.RUNNING:
             self.state.power_state = int(found.power_state)
-            return Done(next="finish", commit=commit)
+            return Done(next="finish", commit=commit, then=partial(self.context.ports_changed, self.uuid))
         self.next_round()
         return Done(next="prepare" if found is None else "start", commit=commit)
 
@@ -324,15 +345,43 @@ class Boot(ServerOperation[BootState]):
         waiting = [o for o in others if o.host is None and o.task_state == TaskState.SCHEDULING]
         return [mine, *(Request.of(other) for other in waiting)], len(placed), row.host is not None
 
-    def _plan(self) -> tuple[Instance, list[NetworkPiece]]:
-        def closure() -> tuple[Instance, list[NetworkPiece]]:
+    def _read_has_volumes(self) -> bool:
+        return bool(attachments.of_server(self.uuid))
+
+    def _plan(self) -> tuple[InstanceRow, str, Instance, list[NetworkPiece], int]:
+        """Return the server's row, its host, the arguments of `prepare`, and the host's service version."""
+
+        def closure() -> tuple[InstanceRow, str, Instance, list[NetworkPiece], int]:
             row = InstanceRow.known("uuid", self.uuid)
-            return plan(row, row.host or "", self.context.cluster_id)
+            if not row.host:
+                raise Failed(f"server {self.uuid} is not assigned to a host")
+            hosts = HostRow.where("host = ?", row.host, names=("service_version",))
+            instance, views = plan(row, row.host, self.context.cluster_id)
+            return row, row.host, instance, views, hosts[0].service_version if hosts else 0
 
         try:
             return self.context.store.read(closure)
         except REFUSED as error:
             raise Failed(f"server {self.uuid}: its database record failed validation: {error}") from error
+
+    def _unanswered(self, row: InstanceRow, host: str, error: HostSilent) -> Done | RetryAfter:
+        """Try another host, unless this one has permission to start the guest."""
+        is_permitted = False
+
+        def forbid_start() -> None:  # In one transaction, so that no permission is granted after the check.
+            nonlocal is_permitted
+            if not (is_permitted := start_permission.held(self.uuid, host)):
+                raise_generation(self.uuid)
+
+        self.write(forbid_start)
+        if not is_permitted:
+            return self._elsewhere(row, error)
+        is_slow = isinstance(error.__cause__, CallTimeout) and self.context.liveness.is_alive(host)
+        if is_slow and self.state.start_timeouts < MAX_START_TIMEOUTS:  # Clients stop waiting when they see ERROR.
+            self.state.start_timeouts += 1
+            log.warning("%s is slow to start %s: still waiting", host, self.uuid)
+            return RetryAfter(seconds=0, at_work=True)
+        return self._unsettled(row, error)
 
     def _elsewhere(self, row: InstanceRow, error: MeshError) -> Done:
         """This host can't: undo there, and try another, or give up with every host's reason."""
@@ -347,7 +396,8 @@ class Boot(ServerOperation[BootState]):
         if len(tried) >= CONF.scheduler.max_attempts or row.spec.forced_host:
             raise Failed("; ".join(reasons))
         # Raised first and committed: a start that is still on its way to that host is Stale from here on.
-        self._raise_generation()
+        if not isinstance(error, HostSilent):  # `_unanswered` has raised it already.
+            self._raise_generation()
         self._clean(self.instance())
         self.next_round()
 
@@ -415,6 +465,3 @@ class Boot(ServerOperation[BootState]):
             admin_password=None,
         )
         record_fault(self.uuid, message, host, details)
-
-    def _tell_networks(self) -> None:
-        self.context.networks_changed(self.context.store.read_short(lambda: networks.affected_networks(self.uuid)))
