@@ -6,6 +6,7 @@ The values are those of nova.compute.vm_states, task_states and power_state; cli
 from __future__ import annotations
 
 from enum import IntEnum, StrEnum
+from functools import lru_cache
 
 
 class VmState(StrEnum):
@@ -158,6 +159,7 @@ AT_ITS_HOST = frozenset(
 )
 
 
+@lru_cache(256)
 def status(vm_state: str, task_state: str | None) -> str:
     """The `status` shown in the compute API for a pair of states, such as ACTIVE. Raises ValueError for a `vm_state`
     that is none."""

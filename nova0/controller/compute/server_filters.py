@@ -78,9 +78,10 @@ class Asked:
 
 class Search:
     """The pieces of one page; `piece` runs in a transaction of the store. `brief`: rows have only their uuid,
-    name and sort keys. Raises BadRequest: bad pattern."""
+    name and sort keys. Otherwise they have the sort keys and `columns`, or all columns by default.
+    Raises BadRequest: bad pattern."""
 
-    def __init__(self, asked: Asked, *, brief: bool) -> None:
+    def __init__(self, asked: Asked, *, brief: bool, columns: tuple[str, ...] = ()) -> None:
         self._asked = asked
         self._order = Order([(SORT_COLUMNS[key], way) for key, way in asked.sort], I.uuid)
         self._scope = TRUE if asked.in_project is None else I.project_id == asked.in_project
@@ -96,7 +97,7 @@ class Search:
                 searched.append(column)
         self._searched = [column.name for column in searched]
         self._few = list({column.name: column for column in (I.name, *searched, *self._order.columns)}.values())
-        self._names = tuple(column.name for column in self._few) if brief else ()
+        self._names = tuple(dict.fromkeys((*columns, *(one.name for one in self._few)))) if brief or columns else ()
         unfiltered = len(self._where) == 2 and self._where[1] is LIVING and not self._patterns
         self.is_usual = unfiltered and asked.in_project is not None and asked.sort == Asked().sort
 

@@ -187,8 +187,8 @@ def _select(
     meta = table._meta  # type: ignore[attr-defined]
     fields = [meta.fields[name] for name in names] or meta.sorted_fields
     columns = ", ".join(f'"{field.column_name}"' for field in fields)
-    other = (JsonField, peewee.BooleanField)
-    converted = tuple((field.name, field.python_value) for field in fields if isinstance(field, other))
+    other = [field for field in fields if isinstance(field, JsonField | peewee.BooleanField)]
+    converted = tuple((field.name, field.python_value) for field in other if not isinstance(field, StructField))
     return columns, f'"{meta.table_name}"', tuple(field.name for field in fields), converted
 
 
@@ -242,8 +242,8 @@ class JsonField(peewee.TextField):
 
 class _Decoding(peewee.FieldAccessor):  # type: ignore[misc]
     def __get__(self, row: Any, table: Any = None) -> Any:
-        value = super().__get__(row, table)
-        if row is not None and isinstance(value, str):
+        value = self.field if row is None else row.__data__.get(self.name)
+        if isinstance(value, str):
             value = row.__data__[self.name] = self.field.decoded(value)
         return value
 

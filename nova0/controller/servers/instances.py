@@ -6,8 +6,9 @@ All functions run inside a transaction of the store.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import Any
+
+import msgspec
 
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import placeholders
@@ -29,8 +30,7 @@ _ADDRESSES = """
 """
 
 
-@dataclass(frozen=True, kw_only=True)
-class Address:
+class Address(msgspec.Struct, frozen=True, kw_only=True, array_like=True, gc=False):
     """One address of a server, with the port and network it is on."""
 
     port_id: str
@@ -91,6 +91,7 @@ def addresses_of(servers: Iterable[str]) -> dict[str, list[Address]]:
     if not wanted:
         return found
     query = DATABASE.rows(_ADDRESSES.format(joined=DATABASE.string_agg, servers=placeholders(len(wanted))), wanted)
+    groups_of = {text: tuple(PortRow.security_groups.python_value(text) or ()) for text in {row[8] for row in query}}
     for device, port, status, network, name, mac, ip, subnet, groups, floating in query:
         found[device].append(
             Address(
@@ -101,7 +102,7 @@ def addresses_of(servers: Iterable[str]) -> dict[str, list[Address]]:
                 mac=mac,
                 ip=ip,
                 subnet_id=subnet,
-                security_groups=tuple(PortRow.security_groups.python_value(groups) or ()),
+                security_groups=groups_of[groups],
                 floating=tuple(sorted(floating.split(","))) if floating else (),
             )
         )

@@ -87,7 +87,7 @@ def _page(
     asked = server_query.read(request)
     if asked is None:
         return {"servers": []}
-    search = server_filters.Search(asked, brief=brief)
+    search = server_filters.Search(asked, brief=brief, columns=() if brief else views.COLUMNS)
 
     def read(after: Position | None, most: int) -> tuple[list[InstanceRow], Any, Position | None]:
         rows, position = search.piece(after, most)

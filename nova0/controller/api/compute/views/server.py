@@ -33,10 +33,16 @@ from nova0.objects.server_spec import ServerSpec
 from nova0.objects.states import PowerState, VmState
 
 _WITH_PROGRESS = {"ACTIVE", "BUILD", "REBUILD", "RESIZE", "VERIFY_RESIZE", "MIGRATING"}
+_WITH_FAULT = {VmState.ERROR, VmState.DELETED}
 KEPT_MOST, KEPT_BYTES = 1000, 4096  # texts, and of one
 _texts: OrderedDict[tuple[str, int], msgspec.Raw] = OrderedDict()
 _HOSTS = "SELECT host, forced_down, disabled FROM host WHERE host IN "
 _IMAGE_PROPERTY = re.compile(r"[a-zA-Z0-9_:. ]{1,255}")
+COLUMNS = (  # A list reads only these columns. Any other is None in its rows.
+    "id", "uuid", "name", "hostname", "project_id", "user_id", "vm_state", "task_state", "power_state", "host", "node",
+    "availability_zone", "locked_by", "locked_reason", "reservation_id", "progress", "created_at", "updated_at",
+    "launched_at", "terminated_at", "metadata", "tags", "spec", "user_data", "cell_report", "unreachable_cell",
+)  # fmt: skip
 
 
 @dataclass(kw_only=True)
@@ -52,13 +58,23 @@ class Gathered:
     server_groups: dict[str, list[str]] = field(default_factory=dict)
     evicted: dict[str, tuple[str, float]] = field(default_factory=dict)
     volumes: dict[str, list[tuple[str, bool]]] = field(default_factory=dict)  # id, and whether it goes with its server
+    _specs: dict[str, tuple[ServerSpec, Any, Any]] = field(default_factory=dict)
+
+    def spec_of(self, request: Request, row: InstanceRow) -> tuple[ServerSpec, Any, Any]:
+        """Return a server's spec and the views of its image and flavor. Equal servers of one response share them."""
+        text = row.__data__["spec"]
+        key = text if isinstance(text, str) else row.uuid
+        if (found := self._specs.get(key)) is None:
+            spec = row.shown_spec
+            found = self._specs[key] = spec, _image(request, spec.image), _flavor(request, spec.flavor)
+        return found
 
     def about(self, request: Request, row: InstanceRow) -> tuple[Any, ...]:
         """All that the view of this server is made of."""
         uuid, host = row.uuid, row.host or ""
         addresses, fault = self.addresses.get(uuid, ()), self.faults.get(uuid)
         return (
-            row.__data__, bool(row.metadata), bool(row.tags),  # what can't be read is empty, and true
+            [*row.__data__.values()], bool(row.metadata), bool(row.tags),  # what can't be read is empty, and true
             addresses, [self.group_names.get(group) for address in addresses for group in address.security_groups],
             fault and fault.__data__, self.zones.get(host, self.default_zone), self.server_groups.get(uuid),
             self.hosts and host_status(request, host, self.hosts), self.evicted.get(host), self.volumes.get(uuid),
@@ -69,7 +85,7 @@ def gather(request: Request, rows: list[InstanceRow], *, one: bool = False) -> G
     """In a transaction. `one`: also what only a single server shows (its server group)."""
     uuids = [row.uuid for row in rows]
     addresses = instances.addresses_of(uuids)
-    failed = [row.uuid for row in rows if row.vm_state in (VmState.ERROR, VmState.DELETED)]
+    failed = [row.uuid for row in rows if row.vm_state in _WITH_FAULT]
     hosts: dict[str, str] = {}
     if (
         request.context.is_admin
@@ -116,7 +132,7 @@ def brief_text(request: Request, row: InstanceRow) -> msgspec.Raw:
 
 
 def full_text(request: Request, row: InstanceRow, known: Gathered, *, one: bool = False) -> msgspec.Raw:
-    """`full` as JSON. Clients poll, and a view takes five times as long as seeing that nothing of it has changed."""
+    """`full` as JSON. Clients poll, and a view takes longer than seeing that nothing of it has changed."""
     asked = tuple(request.version), request.context.is_admin, request.prefix, one
     key = row.uuid, hash(msgspec.json.encode((asked, known.about(request, row))))
     text = _texts.get(key)
@@ -132,13 +148,8 @@ def full_text(request: Request, row: InstanceRow, known: Gathered, *, one: bool 
 
 def full(request: Request, row: InstanceRow, known: Gathered, *, one: bool = False) -> dict[str, Any]:
     """GET /servers/detail and, with `one`, GET /servers/{id}."""
-    spec = row.shown_spec
-    view = _common(request, row, spec, known)
+    view, spec = _common(request, row, known, extended=True)
     admin = request.context.is_admin
-    for label, several in view["addresses"].items():
-        for shown, (kind, mac) in zip(several, _of_label(_addresses(row, known), label), strict=True):
-            shown["OS-EXT-IPS:type"] = kind
-            shown["OS-EXT-IPS-MAC:mac_addr"] = mac
     view["OS-EXT-AZ:availability_zone"] = _zone(row, known)
     view["config_drive"] = "True" if spec.config_drive else ""
     view["key_name"] = spec.keypair.name if spec.keypair else None
@@ -177,11 +188,7 @@ def full(request: Request, row: InstanceRow, known: Gathered, *, one: bool = Fal
 
 def updated(request: Request, row: InstanceRow, known: Gathered) -> dict[str, Any]:
     """PUT /servers/{id}: a smaller body before 2.75, the full one from it."""
-    return (
-        full(request, row, known, one=True)
-        if request.at_least("2.75")
-        else _common(request, row, row.shown_spec, known)
-    )
+    return full(request, row, known, one=True) if request.at_least("2.75") else _common(request, row, known)[0]
 
 
 def _addresses(row: InstanceRow, known: Gathered) -> list[Address]:
@@ -236,18 +243,17 @@ def host_id(project_id: str, host: str | None) -> str:
     return hashlib.sha224((project_id + host).encode()).hexdigest() if host else ""
 
 
-def addresses_by_network(several: list[Address]) -> dict[str, list[dict[str, Any]]]:
+def addresses_by_network(several: list[Address], *, extended: bool = False) -> dict[str, list[dict[str, Any]]]:
+    """Group fixed and floating addresses by network name. `extended` adds the type and MAC address of each."""
     view: dict[str, list[dict[str, Any]]] = {}
     for address in several:
-        shown = [{"version": address.version, "addr": ip} for ip in (address.ip, *address.floating)]
-        view.setdefault(address.network_name, []).extend(shown)
+        for position, ip in enumerate((address.ip, *address.floating)):
+            shown = {"version": address.version, "addr": ip}
+            if extended:
+                shown["OS-EXT-IPS:type"] = "floating" if position else "fixed"
+                shown["OS-EXT-IPS-MAC:mac_addr"] = address.mac
+            view.setdefault(address.network_name, []).append(shown)
     return view
-
-
-def _of_label(several: list[Address], label: str) -> list[tuple[str, str]]:
-    """Kind and MAC of each that `addresses_by_network` shows under a label."""
-    here = [address for address in several if address.network_name == label]
-    return [(kind, one.mac) for one in here for kind in ("fixed", *["floating"] * len(one.floating))]
 
 
 def _zone(row: InstanceRow, known: Gathered) -> str:
@@ -256,7 +262,10 @@ def _zone(row: InstanceRow, known: Gathered) -> str:
     return row.shown_spec.zone or row.availability_zone or ""
 
 
-def _common(request: Request, row: InstanceRow, spec: ServerSpec, known: Gathered) -> dict[str, Any]:
+def _common(
+    request: Request, row: InstanceRow, known: Gathered, *, extended: bool = False
+) -> tuple[dict[str, Any], ServerSpec]:
+    spec, image, flavor = known.spec_of(request, row)
     evicted = known.evicted.get(row.host or "") if row.vm_state in states.AT_ITS_HOST else None
     status = "UNKNOWN" if evicted or row.unreachable_cell else states.status(row.vm_state, row.task_state)
     broken = spec is UNREADABLE or isinstance(row.metadata, Unreadable) or isinstance(row.tags, Unreadable)
@@ -268,11 +277,11 @@ def _common(request: Request, row: InstanceRow, spec: ServerSpec, known: Gathere
         "user_id": row.user_id,
         "metadata": row.metadata,
         "hostId": row.cell_report.host_id if row.cell_report else host_id(row.project_id, row.host),
-        "image": _image(request, spec.image),
-        "flavor": _flavor(request, spec.flavor),
+        "image": image,
+        "flavor": flavor,
         "created": seconds_z(row.created_at),
         "updated": seconds_z(row.updated_at or row.created_at),
-        "addresses": addresses_by_network(_addresses(row, known)),
+        "addresses": addresses_by_network(_addresses(row, known), extended=extended),
         "accessIPv4": spec.access_ip_v4 or "",
         "accessIPv6": spec.access_ip_v6 or "",
         "links": pair(request, "servers", row.uuid),
@@ -305,7 +314,7 @@ def _common(request: Request, row: InstanceRow, spec: ServerSpec, known: Gathere
         view["pinned_availability_zone"] = spec.zone
     if request.at_least("2.100"):
         view["scheduler_hints"] = spec.hints
-    return view
+    return view, spec
 
 
 def _image(request: Request, image: ImageRef | None) -> Any:
