@@ -78,6 +78,9 @@ def _load(name: str) -> Callable[[], Any]:
             from nova0.processes.host_process import HostProcess
 
             return HostProcess
+        from nova0.controller.db.backends.options import skip_unused_drivers
+
+        skip_unused_drivers()
         from nova0.processes.controller_start import create
 
         return create

@@ -46,7 +46,7 @@ _DUE = f"""
         SELECT 1 FROM operation other
         WHERE other.subject = operation.subject AND other.id <> operation.id AND other.state IN {AT_WORK}
     ))
-    ORDER BY not_before, id LIMIT {AT_ONCE}
+    ORDER BY not_before, id LIMIT ?
 """  # noqa: S608 - our words
 
 
@@ -143,8 +143,10 @@ class Engine:
         """What may be taken up now, and nothing else: those that never waited first, one for each subject."""
         moment, ours = self._now(), self.owner.rpartition("#")[0] + "#"
         taken = ["", *self._under_way]  # NOT IN needs at least one
+        taken += [""] * (-len(taken) % 32)  # Each length of the list is another statement to compile and to cache.
+        limit = min(AT_ONCE, AT_ONCE - len(self._pool) + TAKEN_TOGETHER)  # The rest of a backlog would be read in vain.
         due = OperationRow.where(
-            _DUE.format(placeholders(len(taken))), moment, *taken, self.owner, len(ours), ours, moment
+            _DUE.format(placeholders(len(taken))), moment, *taken, self.owner, len(ours), ours, moment, limit
         )
         first: dict[str, OperationRow] = {}
         for row in due:

@@ -121,6 +121,14 @@ def once_per_snapshot(key: Hashable, compute: Callable[[], T]) -> T:
     return results[key]
 
 
+def is_first_in_commit(key: Hashable) -> bool:
+    """Return False if an earlier closure with this key is certain to be committed together with the running one."""
+    keys: set[Hashable] = _running.get()[1].tags.get("commit_keys", set()) if _running.get(None) else set()
+    is_first = key not in keys
+    keys.add(key)
+    return is_first
+
+
 def commits_first() -> None:
     """In a closure of `read`, between two of many rows: leave the interpreter to a commit that is under way."""
     store, job = _running.get()

@@ -24,9 +24,7 @@ def ref(image_id: str, context: RequestContext) -> ImageRef:
         part = row.properties.get(name)
         if part and part != "nokernel" and find(str(part), context) is None:
             raise BadRequest(f"Can not find requested image: {part}")
-    found = catalogue.ref(image_id)
-    assert found is not None  # active, as just seen in this transaction
-    return found
+    return catalogue.ref_of(row)
 
 
 def disk_bytes(image_id: str) -> int:

@@ -26,10 +26,10 @@ _AWAITING = ("queued", "saving")  # an upload may begin before a starting contro
 def ref(image_id: str) -> ImageRef | None:
     """Inside a store closure: an image as hosts know it, with kernel and ramdisk; None when it is not active."""
     row = ImageRow.one("id", image_id)
-    return _ref(row) if row is not None and row.status == "active" and row.deleted_at is None else None
+    return ref_of(row) if row is not None and row.status == "active" and row.deleted_at is None else None
 
 
-def _ref(row: ImageRow, *, with_parts: bool = True) -> ImageRef:
+def ref_of(row: ImageRow, *, with_parts: bool = True) -> ImageRef:
     properties = {key: str(value) for key, value in row.properties.items() if value is not None}
     if row.disk_format == ROOT_TAR:
         properties.setdefault("hw_vm_mode", CONTAINER)
@@ -38,7 +38,7 @@ def _ref(row: ImageRow, *, with_parts: bool = True) -> ImageRef:
         part_id = properties.get(f"{part}_id")
         found = ImageRow.get_or_none(ImageRow.id == part_id, ImageRow.status == "active") if part_id else None
         if found is not None:
-            parts[part] = _ref(found, with_parts=False)
+            parts[part] = ref_of(found, with_parts=False)
     return ImageRef(
         id=row.id,
         name=fields.name(row.name or ""),

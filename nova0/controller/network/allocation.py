@@ -79,18 +79,25 @@ def subnets_of(network_id: str) -> list[SubnetRow]:
 
 
 def port(
-    network_row: NetworkRow, *, fixed: Sequence[Fixed] = ({},), known: addresses.Used | None = None, **values: Any
+    network_row: NetworkRow,
+    *,
+    fixed: Sequence[Fixed] = ({},),
+    known: addresses.Used | None = None,
+    subnets: list[SubnetRow] | None = None,
+    **values: Any,
 ) -> PortRow:
     """A port with these addresses, where the network has a subnet. ApiError 400/409."""
     row = PortRow.create(id=new_id(), network_id=network_row.id, **({"mac_address": new_mac(network_row.id)} | values))
-    give_addresses(row, fixed, known)
+    give_addresses(row, fixed, known, subnets)
     return row
 
 
-def give_addresses(row: PortRow, fixed: Sequence[Fixed], known: addresses.Used | None = None) -> None:
+def give_addresses(
+    row: PortRow, fixed: Sequence[Fixed], known: addresses.Used | None = None, subnets: list[SubnetRow] | None = None
+) -> None:
     """Those named first: else one of them might be given in place of any. Last, unless none is asked for, those that
     its guest makes itself. A port of the cloud's own gets one address for each entry and no more. ApiError 400/409."""
-    subnets, known = subnets_of(row.network_id), {} if known is None else known
+    subnets, known = subnets or subnets_of(row.network_id), {} if known is None else known
     of_guest = not row.device_owner.startswith(CLOUDS_OWN)
     automatic = [subnet for subnet in subnets if of_guest and ipv6.is_automatic(subnet)]
     for one in sorted(fixed, key=lambda one: not one.get("ip_address")):

@@ -7,8 +7,9 @@ from typing import Any
 from nova0.controller import errors
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.db.network_tables import NetworkRow, PortBindingRow, PortRow
+from nova0.controller.db.network_tables import NetworkRow, PortBindingRow, PortRow, SubnetRow
 from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.db.store import is_first_in_commit
 from nova0.controller.network import addresses, allocation
 from nova0.controller.network.groups import ids_of
 from nova0.controller.network.requested import usable
@@ -50,7 +51,9 @@ def create_all(instance: InstanceRow, requested: Any) -> list[PortRow]:
             made.append(_adopt(entry["port"], instance, owner, position))
         else:
             made.append(_make(entry, instance, owner, position, groups, known))
-    ports_changed(made)
+    # Finding the networks reads every member of the groups, and one new revision covers all ports of a commit.
+    if is_first_in_commit(("new ports", *((port.network_id, *port.security_groups) for port in made))):
+        ports_changed(made)
     return made
 
 
@@ -89,11 +92,12 @@ def _make(
     groups: list[str],
     known: addresses.Used,
 ) -> PortRow:
-    network = _network(entry["uuid"])
+    network, subnets = _network(entry["uuid"])
     return allocation.port(
         network,
         fixed=[{"ip_address": entry.get("fixed_ip")}],
         known=known,
+        subnets=subnets,
         project_id=instance.project_id,
         device_id=instance.uuid,
         device_owner=owner,
@@ -105,13 +109,13 @@ def _make(
     )
 
 
-def _network(id: str) -> NetworkRow:
-    """Return the columns of a network that a new port needs. Raise BadRequest if it cannot get a server's port."""
+def _network(id: str) -> tuple[NetworkRow, list[SubnetRow]]:
+    """Return what a new port needs of a network, and its subnets. Raise BadRequest if it cannot get a port."""
     if not (rows := NetworkRow.where("id = ?", id, names=("id", "port_security_enabled"))):
         raise errors.BadRequest(f"Network {id} could not be found: it was deleted after the server was requested.")
-    if not allocation.subnets_of(id):
+    if not (subnets := allocation.subnets_of(id)):
         raise errors.BadRequest(f"Network {id} requires a subnet in order to boot instances on.")
-    return rows[0]
+    return rows[0], subnets
 
 
 def rows_of(instance_uuid: str) -> list[PortRow]:

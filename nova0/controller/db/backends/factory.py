@@ -7,40 +7,13 @@ import re
 from pathlib import Path
 from typing import Any, cast
 
-from oslo_config import cfg
-
-from nova0.config import CONF, declare
+from nova0.config import CONF
+from nova0.controller.db.backends import options  # noqa: F401 - It declares the options.
 from nova0.controller.db.backends.sqlite import SqliteConnection, SqliteStore
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.store import Store, StoreUnavailable
 
 Location = Path | str  # a file, or a URL
-
-declare(
-    [
-        cfg.StrOpt(
-            "store",
-            secret=True,
-            help="URL of a PostgreSQL database (version 15 or later): postgresql://USER@HOST/DATABASE. Any libpq URL "
-            "is accepted, including multiple hosts (docs/how-to/postgresql.md). Default: SQLite, in "
-            "STATE_PATH/store.sqlite.",
-        ),
-        cfg.IntOpt(
-            "store_connections",
-            default=4,
-            min=2,
-            max=64,
-            help="Maximum PostgreSQL connections per process. One is used for writes and the others for reads.",
-        ),
-        cfg.FloatOpt(
-            "store_timeout_s",
-            default=10.0,
-            min=0.1,
-            help="Seconds that a request waits when PostgreSQL is down, unresponsive or out of connections, before it "
-            "fails with HTTP 503.",
-        ),
-    ]
-)
 
 
 def configured(state_dir: Path) -> Location:

@@ -233,6 +233,8 @@ class SqliteStore(Store):
         super()._open(connection)
         connection.execute_sql("INSERT OR IGNORE INTO fact (name, value) VALUES ('commit_mark', '0')")
         self._make_shrinkable()
+        # The pages that a savepoint keeps would otherwise go to a temporary file, for each closure of a shared commit.
+        connection.execute_sql("PRAGMA temp_store = MEMORY")
         # `begin_alone` asks again each millisecond. SQLite's own pauses grow to 100, and it would miss the short gaps
         # between another process's commits.
         connection.execute_sql("PRAGMA busy_timeout = 1")
@@ -254,7 +256,9 @@ class SqliteStore(Store):
         connection.begin_alone()
         native, mark = connection.connection(), None
         before = native.total_changes
+        keys: set[object] = set()
         for job in jobs:
+            job.tags["commit_keys"] = keys
             if len(jobs) > 1:
                 connection.execute_sql("SAVEPOINT job")
             self._run(job)
@@ -262,6 +266,7 @@ class SqliteStore(Store):
                 if len(jobs) == 1 or not native.in_transaction:  # On a full disk, SQLite may have rolled back.
                     raise job.error
                 connection.execute_sql("ROLLBACK TO job")
+                keys.clear()
             if len(jobs) > 1:
                 connection.execute_sql("RELEASE job")
         if native.total_changes != before:
