@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -36,6 +37,7 @@ from nova0.controller.image import storage
 from nova0.controller.image.cleaner import Cleaner
 from nova0.controller.network.facade import affected_networks
 from nova0.controller.network.routing import changes as routers
+from nova0.controller.network.views import count_ports
 from nova0.controller.notifications.publisher import Publisher
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.scheduler import Scheduler
@@ -60,6 +62,9 @@ MAX_CONCURRENT_MEASUREMENTS = 256
 TAKEOVER_GRACE_S = 10.0
 
 TELL_S = 0.05  # network changes are gathered this long and cast once
+# After each cast, every host of a network fetches all its ports. Casts for new servers therefore keep a distance that
+# grows with the network, up to a second. Other changes, such as those of security groups, never wait for that.
+PAUSE_PER_PORT_S, MAX_COUNTED_PORTS = 0.001, 1000
 BELIEVED_S = 0.15  # until no API worker believes any more what it knew of a host
 
 
@@ -166,6 +171,8 @@ class NetworkTeller:
         self._store, self._bus = store, bus
         self._waiting: set[str] = set()
         self._servers: set[str] = set()
+        self._grown: set[str] = set()  # These networks have new servers that were not announced yet.
+        self._paused: set[str] = set()
         self._routers: set[str] = set()
         self._mailbox = Mailbox(self._router_changed)
         self._vpns = Mailbox(lambda host: gevent.spawn(bus.stub(NetworkAPI).vpns_changed, host))
@@ -211,7 +218,7 @@ class NetworkTeller:
             try:
                 for router_id in router_ids:
                     ids.update(self._cast_router(router_id))
-                self._cast_changes(ids, servers)
+                self._cast_changes(ids | self._take_grown(servers))
             except Exception:
                 log.exception("notifying hosts of changed networks failed; they will notice at their next audit")
 
@@ -221,14 +228,28 @@ class NetworkTeller:
         self._bus.stub(NetworkAPI).router_changed(id, candidates)
         return network_ids
 
-    def _cast_changes(self, ids: set[str], servers: set[str]) -> None:
-        def revisions() -> dict[str, int]:
-            wanted = ids.union(affected_networks(*servers))
-            rows = NetworkRow.where(f"id IN {placeholders(len(wanted))}", *wanted, names=("id", "revision"))
-            return dict.fromkeys(wanted, 0) | {row.id: row.revision for row in rows}
+    def _take_grown(self, servers: set[str]) -> set[str]:
+        """Return the networks whose new servers are announced now, and begin the pause of each."""
+        if servers:
+            self._grown.update(self._store.read(lambda: affected_networks(*servers)))
+        due = self._grown - self._paused
+        sizes = self._store.read(lambda: {id: count_ports(id, MAX_COUNTED_PORTS) for id in due}) if due else {}
+        self._grown -= due
+        self._paused |= due
+        for network_id, ports in sizes.items():
+            gevent.spawn_later(ports * PAUSE_PER_PORT_S, self._end_pause, network_id)
+        return due
 
-        for network_id, revision in self._store.read(revisions).items():
-            self._bus.stub(NetworkAPI).changed(network_id, revision)
+    def _end_pause(self, network_id: str) -> None:
+        self._paused.discard(network_id)
+        if network_id in self._grown:
+            self._wakeup.set()
+
+    def _cast_changes(self, ids: set[str]) -> None:
+        query = partial(NetworkRow.where, f"id IN {placeholders(len(ids))}", *ids, names=("id", "revision"))
+        revisions = {row.id: row.revision for row in self._store.read(query)} if ids else {}
+        for network_id in ids:
+            self._bus.stub(NetworkAPI).changed(network_id, revisions.get(network_id, 0))
 
 
 class Guests:

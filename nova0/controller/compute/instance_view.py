@@ -110,14 +110,21 @@ def _instances(rows: list[InstanceRow], cluster_id: str) -> Callable[[InstanceRo
     return lambda row: instance_of(row, cluster_id, tuple(ports[row.uuid]), volumes.get(row.uuid, []))
 
 
-def plan(row: InstanceRow, host: str, cluster_id: str) -> tuple[Instance, list[NetworkPiece]]:
+def plan(
+    row: InstanceRow, host: str, cluster_id: str, *, is_new: bool = False, is_busy: bool = False
+) -> tuple[Instance, list[NetworkPiece]]:
     """The server and the views of its networks as `host` must carry them, its own ports included. Views of large
     networks are left out: the host asks for them, in pieces, if it does not have them. Raises
-    msgspec.ValidationError naming the field that the host would refuse."""
-    ports = networks.ports_of(row.uuid)
+    msgspec.ValidationError naming the field that the host would refuse.
+
+    The ports of a new server lack the rules that name a security group. Those rules come with the view, which the
+    group's other members also need before they can reach the server. A host that `is_busy` gets only the views of
+    provider networks, which config drives depend on. It fetches the others once for all its new servers."""
+    ports = networks.ports_of(row.uuid, remote_groups=not is_new)
     if sum(_length(port) for port in ports) > VIEW_ADDRESSES:  # then their rules come with the networks
         ports = networks.ports_of_each([row.uuid], rules=False)[row.uuid]
-    ids = dict.fromkeys(port.network_id for port in networks.rows_of(row.uuid))
+    wanted = [port for port in ports if port.segment] if is_busy else networks.rows_of(row.uuid)
+    ids = dict.fromkeys(port.network_id for port in wanted)
     pieces = [once_per_snapshot(("network", id, host), partial(_whole_network, id, host)) for id in ids]
     instance = msgspec.structs.replace(instance_of(row, cluster_id, tuple(ports)), admin_password=row.admin_password)
     return checked(instance), [piece for piece in pieces if piece is not None]

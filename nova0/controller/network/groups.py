@@ -113,9 +113,12 @@ def _span(remote: str) -> tuple[int, int, int, str]:
 
 class Compiler:
     """Rules of groups as hosts need them. Those named at first are read together; it keeps what it read, so that
-    one serves a whole view, and ports of the same groups share one tuple of rules."""
+    one serves a whole view, and ports of the same groups share one tuple of rules.
 
-    def __init__(self, group_ids: Iterable[str] = ()) -> None:
+    Without `remote_groups`, it omits the rules that name a security group, whose size grows with that group."""
+
+    def __init__(self, group_ids: Iterable[str] = (), *, remote_groups: bool = True) -> None:
+        self._remote_groups = remote_groups
         self._rules: dict[str, tuple[Rule, ...]] = {}
         self._whole: dict[tuple[str, ...], tuple[Rule, ...]] = {}
         self._members: dict[str, tuple[str, ...]] = {}
@@ -138,6 +141,7 @@ class Compiler:
         for start in range(0, len(new), AT_ONCE):
             some = new[start : start + AT_ONCE]
             rows = SecurityGroupRuleRow.where(f"security_group_id IN {placeholders(len(some))} ORDER BY id", *some)
+            rows = [row for row in rows if self._remote_groups or not row.remote_group_id]
             self._read_members(rows)
             self._stateless |= _stateless(some)
             self._rules |= {group_id: () for group_id in some}

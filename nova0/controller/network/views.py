@@ -55,7 +55,7 @@ _READ = (  # written out: a network may hold thousands of ports, and every boot 
 )
 _BOUND = _READ.format(host='"host"') + 'JOIN "port_binding" ON "port_id" = "port"."id" WHERE "network_id" = ? AND '
 _ACTIVE = _BOUND + '"active" AND "port"."id" > ? ORDER BY "port"."id" LIMIT ?'
-_HERE = _BOUND + '"host" = ? AND "port"."id" > ? AND "port"."id" <= ? ORDER BY "port"."id"'
+_INACTIVE_HERE = _BOUND + 'NOT "active" AND "host" = ? AND "port"."id" > ? AND "port"."id" <= ?'
 _SOME_BOUND = (
     'SELECT COUNT(*) FROM (SELECT 1 FROM "port" JOIN "port_binding" ON "port_id" = "id" AND "active" '
     'WHERE "network_id" = ? LIMIT ?) AS "some"'
@@ -82,6 +82,9 @@ class _Row(NamedTuple):
     host: str  # where it is bound
 
 
+_SETTINGS = slice(_Row._fields.index("groups"), _Row._fields.index("hostname"))
+
+
 class Shared:
     """What is the same in the views of all hosts. After a change each of them asks, so it is made once for a revision
     of its network, and kept for a second at most. Only for closures that read: a revision that is rolled back comes
@@ -100,14 +103,16 @@ class Shared:
         return made[key]  # type: ignore[no-any-return]
 
 
-def ports_of(instance_uuid: str) -> list[Port]:
+def ports_of(instance_uuid: str, *, remote_groups: bool = True) -> list[Port]:
     """A server's ports, in their order; only those with an address."""
-    return ports_of_each([instance_uuid])[instance_uuid]
+    return ports_of_each([instance_uuid], remote_groups=remote_groups)[instance_uuid]
 
 
-def ports_of_each(instance_uuids: list[str], *, rules: bool = True) -> dict[str, list[Port]]:
+def ports_of_each(
+    instance_uuids: list[str], *, rules: bool = True, remote_groups: bool = True
+) -> dict[str, list[Port]]:
     """server -> its ports, in their order; only those with an address. Without `rules` they have none: a host has
-    them from the views of its networks."""
+    them from the views of its networks. See `Compiler` for `remote_groups`."""
     found: dict[str, list[Port]] = {uuid: [] for uuid in instance_uuids}
     servers = placeholders(len(instance_uuids))
     of_servers = f'WHERE "device_id" IN {servers} AND substr("device_owner", 1, 8) = \'compute:\' '
@@ -115,10 +120,10 @@ def ports_of_each(instance_uuids: list[str], *, rules: bool = True) -> dict[str,
     read = _rows(_READ.format(host="NULL") + of_servers + order, instance_uuids)
     rows = [row for row in read if row.addresses]
     known: dict[str, tuple[NetworkRow, list[SubnetRow]]] = {
-        network_id: (NetworkRow.known("id", network_id), allocation.subnets_of(network_id))
-        for network_id in {row.network_id for row in rows}
+        network_id: (_network(network_id), _subnets(network_id)) for network_id in {row.network_id for row in rows}
     }
-    ports = _Ports(rows, [network for network, _ in known.values()], _compiler if rules else None)
+    compiler = partial(_compiler, remote_groups=remote_groups) if rules else None
+    ports = _Ports(rows, [network for network, _ in known.values()], compiler)
     for row in rows:
         network, subnets = known[row.network_id]
         if subnets:
@@ -169,19 +174,33 @@ def _piece(network: NetworkRow, host: str, active: list[_Row], span: tuple[str, 
 
 def view(network_id: str, host: str) -> NetworkView:
     """One network as `host` must build it. ApiError 404 when there is none."""
-    network = NetworkRow.one("id", network_id)
-    if network is None:
-        raise errors.NotFound.of("Network", network_id)
+    network = _network(network_id)
     return _view(network, host, _rows(_ACTIVE, [network_id, "", numbers.MOST]), ("", LAST_ID), Shared())
 
 
 def is_large(network_id: str) -> bool:
     """Whether its view is no longer sent whole: to prepare one server a host need not know thousands."""
-    return int(DATABASE.execute_sql(_SOME_BOUND, (network_id, LARGE + 1)).fetchone()[0]) > LARGE
+    return count_ports(network_id, LARGE + 1) > LARGE
 
 
-def _compiler(groups: frozenset[str]) -> Compiler:
-    return once_per_snapshot(("rules", groups), partial(Compiler, groups))
+def count_ports(network_id: str, limit: int) -> int:
+    """Return how many ports of a network are bound to a host, but at most `limit`."""
+    return int(DATABASE.rows(_SOME_BOUND, (network_id, limit))[0][0])
+
+
+def _network(network_id: str) -> NetworkRow:
+    network = once_per_snapshot(("network row", network_id), partial(NetworkRow.one, "id", network_id))
+    if network is None:
+        raise errors.NotFound.of("Network", network_id)
+    return network
+
+
+def _subnets(network_id: str) -> list[SubnetRow]:
+    return once_per_snapshot(("subnets", network_id), partial(allocation.subnets_of, network_id))
+
+
+def _compiler(groups: frozenset[str], remote_groups: bool = True) -> Compiler:
+    return once_per_snapshot(("rules", groups, remote_groups), partial(Compiler, groups, remote_groups=remote_groups))
 
 
 def _rows(statement: str, values: list[Any]) -> list[_Row]:
@@ -190,8 +209,9 @@ def _rows(statement: str, values: list[Any]) -> list[_Row]:
 
 def _view(network: NetworkRow, host: str, active: list[_Row], span: tuple[str, str], shared: Shared) -> NetworkView:
     """With the ports whose ids are above the first of `span` and up to the second; `active` are those of all hosts."""
-    subnets = shared.of(network, "subnets", partial(allocation.subnets_of, network.id))
-    here = [row for row in _rows(_HERE, [network.id, host, *span]) if row.addresses and subnets]
+    subnets = shared.of(network, "subnets", partial(_subnets, network.id))
+    bound = [row for row in active if row.host == host] + _rows(_INACTIVE_HERE, [network.id, host, *span])
+    here = sorted(row for row in bound if row.addresses and subnets)
     ports = _Ports(here, [network], lambda groups: shared.of(network, groups, partial(_compiler, groups)))
     common = shared.of(network, span, lambda: fitting.fitting_view(_common(network, subnets, active)))
     return replace(common, ports=tuple(ports.of(row, network, subnets) for row in here))
@@ -245,8 +265,25 @@ class _Ports:
         self._compiler = (rules or Compiler)(frozenset(group for groups in self._groups.values() for group in groups))
         policies = {row.policy_id for row in rows} | {network.qos_policy_id for network in networks}
         self._limits = qos.limits({policy for policy in policies if policy})
+        self._alike: dict[tuple[Any, ...], Port] = {}
 
     def of(self, row: _Row, network: NetworkRow, subnets: list[SubnetRow]) -> Port:
+        """Return a port. Most ports differ from an earlier one only in their names and their one address."""
+        if len(subnets) > 1 or "," in row.addresses:
+            return self._build(row, network, subnets)
+        settings = row[_SETTINGS]
+        if (alike := self._alike.get(settings)) is None:
+            return self._alike.setdefault(settings, self._build(row, network, subnets))
+        return replace(
+            alike,
+            id=row.id,
+            instance_uuid=row.device_id,
+            mac=row.mac,
+            addresses=(replace(alike.addresses[0], ip=row.addresses),),
+            hostname=guest_name(row.hostname or ""),
+        )
+
+    def _build(self, row: _Row, network: NetworkRow, subnets: list[SubnetRow]) -> Port:
         groups = self._groups.get(row.id)
         return Port(
             id=row.id,

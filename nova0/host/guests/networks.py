@@ -29,6 +29,7 @@ from nova0.system import atomic_file
 LOG = logging.getLogger(__name__)
 RETRY_S = (1.0, 30.0)  # first and longest pause between attempts that fail
 TOGETHER_S = 0.2  # changes of members that come so close become one
+_LAST_REFRESH = "last refresh"
 ELECT_S = 0.1
 REACH_S = 3.0  # for the controller to answer, before and after a card is moved
 BANNER_S = 5.0  # a guest's port may take so long to accept and say its first line
@@ -102,7 +103,8 @@ class Networks:
         self._elector: gevent.Greenlet | None = None
         self.host, self.driver, self._fetch, self._in_use, self.metadata = host, driver, fetch, in_use, metadata
         self._lock = RLock()  # the driver sees one request at a time
-        self._plugged_since: dict[object, dict[str, Port]] = {}  # Each running refresh notes the new ports, by ID.
+        # The ports that were plugged since each running refresh began, and since the last finished one did, by ID.
+        self._plugged_since: dict[object, dict[str, Port]] = {_LAST_REFRESH: {}}
         self._asked, self._views_wanted = Event(), False
         self._members: Callable[[], frozenset[str]] | None = None  # for the driver
         self._members_changed = Event()
@@ -158,6 +160,11 @@ class Networks:
         self._apply(view)
         if {port.router_id for port in view.router_ports} - self.driver.routers().keys():
             self.refresh_soon()
+
+    def apply_for_server(self, view: NetworkView) -> None:
+        """Apply a view that came with a server. It may be older than the ports of servers that came without one."""
+        with self._lock:
+            self.apply(_with_ports(view, self._plugged_since[_LAST_REFRESH]))
 
     def _apply(self, view: NetworkView, before: int = 0) -> None:
         """`before`: the revision that was carried when this view was asked for. A lower one is of a store that was put
@@ -215,6 +222,7 @@ class Networks:
         key = object()
         try:
             self._refresh(self._plugged_since.setdefault(key, {}))
+            self._plugged_since[_LAST_REFRESH] = self._plugged_since[key]
         finally:
             del self._plugged_since[key]
 

@@ -95,7 +95,7 @@ def _make(
 
 def _plug(guests: Guests, instance: Instance, networks: list[NetworkView]) -> None:
     for view in networks:
-        guests.networks.apply(view)
+        guests.networks.apply_for_server(view)
     for port in instance.ports:
         guests.plug(instance, port)
 

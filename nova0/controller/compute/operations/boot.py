@@ -62,6 +62,7 @@ log = logging.getLogger(__name__)
 CLAIM_TRIES = 20  # a claim lost so often in a row is no race any more
 MAX_START_TIMEOUTS = 5  # The start call to a reachable host may time out this many times before ERROR is shown.
 VOLUMES_LOOK_S = 0.5  # how often volumes that are being made are looked at
+BUSY_HOST_CALLS = 8  # A host with this many unanswered calls does not get a network view with each further server.
 ONE_CALL_SERVICE_VERSION = 8  # From this version on, a host prepares and starts a guest in one call.
 _DEFINED = {"stage": "define", "percent": 100}  # A host reports this progress when it has plugged the server's ports.
 
@@ -86,7 +87,7 @@ class Boot(ServerOperation[BootState]):
     starts_guest = True
     steps: ClassVar[tuple[str, ...]] = ("schedule", "address", "prepare", "start", "finish")
     _decides: bool = False
-    _has_volumes: bool | None = None  # `schedule` reads this for `address`.
+    _has_volumes: bool | None = None  # `schedule` reads this for the later steps.
     _started: GuestInfo | None = None  # This is the host's reply if `prepare` has also started the guest.
     _unclaimed: tuple[str, list[tuple[str, str]]] | None = None  # chosen, and not in the store: see `claims_lost`
     _deciding: ClassVar[dict[str, Event]] = {}  # batches being decided in this process
@@ -248,7 +249,8 @@ class Boot(ServerOperation[BootState]):
                 admin_password=None,  # its guest has it; nobody else needs it any more
             )
             networks.activate(self.uuid)
-            mappings.turn_all(self.uuid, "attached")
+            if self._has_volumes is not False:
+                mappings.turn_all(self.uuid, "attached")
             self._owe_drops()
             finish_action(self)
 
@@ -356,8 +358,10 @@ class Boot(ServerOperation[BootState]):
             if not row.host:
                 raise Failed(f"server {self.uuid} is not assigned to a host")
             hosts = HostRow.where("host = ?", row.host, names=("service_version",))
-            instance, views = plan(row, row.host, self.context.cluster_id)
-            return row, row.host, instance, views, hosts[0].service_version if hosts else 0
+            version = hosts[0].service_version if hosts else 0
+            is_busy = version >= ONE_CALL_SERVICE_VERSION and self.context.asked[row.host] >= BUSY_HOST_CALLS
+            instance, views = plan(row, row.host, self.context.cluster_id, is_new=True, is_busy=is_busy)
+            return row, row.host, instance, views, version
 
         try:
             return self.context.store.read(closure)
