@@ -20,6 +20,7 @@ import sys
 import tempfile
 import time
 from collections import defaultdict
+from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from statistics import median
@@ -47,18 +48,33 @@ READS = {  # -> its path, and the least share of the fixed answer's rate
 }
 
 
-def rate(made: Cloud, method: str, path: str, body: object = None, seconds: float = LOAD_S) -> float:
-    """Return the responses per second, or exit at an error."""
+def rate(
+    made: Cloud,
+    method: str,
+    path: str,
+    body: object = None,
+    seconds: float = LOAD_S,
+    versions: Sequence[str] = ("2.37",),
+) -> float:
+    """Return the responses per second, or exit at an error.
+
+    Each GET has another unused query parameter, so no response cache can answer it. The requests take the
+    microversions in turn.
+    """
     text = json.dumps(body) if body else ""
-    headers = {"Host": "x", "Content-Type": "application/json", "Content-Length": len(text)}
-    headers |= {name: value for name, value in made.session.headers.items() if name.startswith("X-")}
-    asked = f"{method} {path} HTTP/1.1\r\n" + "".join(f"{name}: {value}\r\n" for name, value in headers.items())
+    headers = f"Host: x\r\nContent-Type: application/json\r\nContent-Length: {len(text)}\r\n"
+    headers += f"X-Auth-Token: {made.session.headers['X-Auth-Token']}\r\nX-OpenStack-Nova-API-Version: "
+
+    def request() -> bytes:
+        number = next(made.request_numbers)
+        unique = f"{'&' if '?' in path else '?'}unused={number}" if method == "GET" else ""
+        return f"{method} {path}{unique} HTTP/1.1\r\n{headers}{versions[number % len(versions)]}\r\n\r\n{text}".encode()
 
     def client() -> int:
         count = 0
         with socket.create_connection(("127.0.0.1", int(made.url.rpartition(":")[2]))) as connection:
             while time.monotonic() < began + seconds:
-                connection.sendall(f"{asked}\r\n{text}".encode())
+                connection.sendall(request())
                 head, _, first = connection.recv(1 << 18).partition(b"\r\n\r\n")
                 if not head.startswith(b"HTTP/1.1 2"):
                     raise SystemExit(f"{method} {path}: {head[:40]!r}")

@@ -3,7 +3,9 @@
 Both EC2 servers receive the same signed requests from a plain HTTP client, because boto3 itself would take most of the
 time. The results are written to build/bench. The benchmark needs curl, and apt's package lists.
 
-The goal for both EC2 actions is three times moto's rate.
+In each round of the sustained launches, a new server of each kind gets requests from 16 clients for 30 s, all for one
+subnet. The time runs until every instance is running. The simulated hypervisor keeps its guests in memory, as moto
+does. The database and the host's records are written to disk as always.
 """
 
 from __future__ import annotations
@@ -12,6 +14,7 @@ import argparse
 import http.client
 import os
 import re
+import shutil
 import socket
 import statistics
 import subprocess
@@ -37,6 +40,9 @@ from tests.ports import free_port
 from tests.waiting import wait_until
 
 ROUNDS, INSTANCES, LISTS, OBJECT_MIB, CLIENTS = 5, 100, 10, 512, 16
+SUSTAINED_ROUNDS, SUSTAINED_S = 2, 30
+SUSTAINED = f"Instances per second until all are running, over {SUSTAINED_S} s, beside moto"
+LARGE_HOST = {f"NOVA0_FAKE__{name}": str(10**7) for name in ("VCPUS", "MEMORY_MB", "DISK_GB")}
 NGINX = """daemon off; master_process off; pid nginx.pid; events {}
 http { access_log off; sendfile on; %s server { listen 127.0.0.1:%d; root .; } }"""
 
@@ -95,37 +101,72 @@ def unlimited_account(cloud: clouds.AwsCloud) -> clouds.Account:
 
 def launch_rates(
     ports: tuple[int, int], keys: Credentials, measure: Callable[[Callable[[], object], int], float]
-) -> tuple[float, float, float]:
-    """Return the request rates of nova0 and moto, and nova0's rate including the time until its instances run."""
+) -> tuple[float, float]:
+    """Return the request rates of nova0 and moto."""
     images = [re.findall(r"<imageId>(ami-\w+)", call(port, keys, "DescribeImages"))[0] for port in ports]
     count = INSTANCES // ROUNDS
     runs: list[list[float]] = [[], []]
-    boots = []
     for _ in range(ROUNDS):
         for port, image, rates in zip(ports, images, runs, strict=True):
             wanted = {"ImageId": image, "InstanceType": "t2.nano", "MinCount": 1, "MaxCount": 1}
-            start = time.perf_counter()
             rates.append(measure(partial(call, port, keys, "RunInstances", **wanted), count))
             wait_until(lambda: ">pending<" not in call(ports[0], keys, "DescribeInstances"), "all have started")
-            if port == ports[0]:
-                boots.append(count / (time.perf_counter() - start))
     if (running := call(ports[0], keys, "DescribeInstances").count(">running<")) != INSTANCES:
         raise SystemExit(f"bench: only {running} instances are running")
-    return statistics.median(runs[0]), statistics.median(runs[1]), statistics.median(boots)
+    return statistics.median(runs[0]), statistics.median(runs[1])
 
 
 def ec2_rates(cloud: clouds.AwsCloud, account: clouds.Account, moto_port: int) -> list[tuple[str, float, float]]:
     keys, ports = Credentials(account.access_key, account.secret_key), (cloud.port, moto_port)
-    ours, moto, boots = launch_rates(ports, keys, rate)
+    ours, moto = launch_rates(ports, keys, rate)
     lists = [[rate(partial(call, port, keys, "DescribeInstances"), LISTS) for port in ports] for _ in range(ROUNDS)]
     other = unlimited_account(cloud)
-    concurrent = launch_rates(ports, Credentials(other.access_key, other.secret_key), concurrent_rate)[:2]
+    concurrent = launch_rates(ports, Credentials(other.access_key, other.secret_key), concurrent_rate)
     return [
         (f"DescribeInstances of {INSTANCES} per second, beside moto", *medians(lists)),
         ("RunInstances per second with one in flight, beside moto", ours, moto),
         (f"RunInstances per second with {CLIENTS} in flight, beside moto", *concurrent),
-        ("Instances per second until all are running, beside moto", boots, moto),
     ]
+
+
+def sustained_rate(port: int, keys: Credentials, is_building: Callable[[], object]) -> float:
+    """Return the instances per second from the first request until the last instance runs."""
+    ec2 = partial(call, port, keys)
+    image = re.findall(r"<imageId>(ami-\w+)", ec2("DescribeImages"))[0]
+    vpc = re.findall(r"<vpcId>([\w-]+)", ec2("CreateVpc", CidrBlock="10.64.0.0/16"))[0]
+    subnet = re.findall(r"<subnetId>([\w-]+)", ec2("CreateSubnet", VpcId=vpc, CidrBlock="10.64.0.0/18"))[0]
+
+    def client(_: int) -> int:
+        count = 0
+        while time.perf_counter() < began + SUSTAINED_S:
+            ec2("RunInstances", ImageId=image, InstanceType="t2.nano", SubnetId=subnet, MinCount=1, MaxCount=1)
+            count += 1
+        return count
+
+    began = time.perf_counter()
+    with ThreadPoolExecutor(CLIENTS) as clients:
+        count = sum(clients.map(client, range(CLIENTS)))
+    while is_building():
+        time.sleep(0.1)
+    return count / (time.perf_counter() - began)
+
+
+def sustained_round(moto: Path) -> list[float]:
+    """Return the sustained rates of nova0 and moto. An instance of moto is running when its request returns."""
+    options = LARGE_HOST | {"NOVA0_FAKE__PERSIST": "false"}
+    with tempfile.TemporaryDirectory() as folder, clouds.running(Path(folder), **options) as cloud:
+        account = unlimited_account(cloud)
+        cloud.admin.ask("PUT", "network", f"/quotas/{account.project_id}", json={"quota": {"port": -1}})
+        keys = Credentials(account.access_key, account.secret_key)
+        servers = partial(account.openstack.get, "compute", "/servers/detail", limit=1)
+        ours = sustained_rate(cloud.port, keys, lambda: servers(status="BUILD")["servers"])
+        if failed := servers(status="ERROR")["servers"]:
+            raise SystemExit(f"bench: a boot failed: {failed[0]['fault']['message']}")
+        cloud.machine.run("down")  # Deleting the servers one by one would take longer than the measurement.
+        shutil.rmtree(cloud.machine.state)
+    with ExitStack() as stack:
+        start(stack, port := free_port(), moto, "-H", "127.0.0.1", "-p", str(port))
+        return [ours, sustained_rate(port, keys, lambda: False)]
 
 
 def medians(pairs: list[list[float]]) -> tuple[float, float]:
@@ -143,9 +184,8 @@ def download_rates(account: clouds.Account, path: Path, nginx_port: int) -> tupl
     return medians([[OBJECT_MIB * rate(fetch, 1) for fetch in fetches] for _ in range(ROUNDS)])
 
 
-def main() -> None:
-    argparse.ArgumentParser(prog="scripts/bench aws", description=__doc__).parse_args()
-    moto = programs.from_pypi("moto", "moto[server]==5.2.5") / "moto_server"
+def short_rounds(moto: Path) -> tuple[list[tuple[str, float, float]], float]:
+    """Return the rows of single actions and downloads, and the MiB that they add to the controller's memory."""
     nginx = programs.from_debian("nginx", "nginx") / "usr/sbin/nginx"
     with ExitStack() as stack:
         folder, moto_port, nginx_port = (
@@ -168,15 +208,25 @@ def main() -> None:
         growth = resident_mib(cloud) - before
         os.sync()  # Otherwise the kernel writes the large file to the disk during the commits of the next rounds.
         rows += ec2_rates(cloud, account, moto_port)
-    lines = [f"{measured('moto 5.2.5')}, as medians of {ROUNDS} alternating rounds.", ""]
-    lines += ["| Measurement | nova0 | Other | Ratio |", "|---|---|---|---|"]
-    lines += [f"| {name} | {ours:.1f} | {other:.1f} | {ours / other:.2f} |" for name, ours, other in rows]
-    lines += [
-        "",
-        f"The first EC2 request, the upload and the downloads added {growth:.1f} MiB to the controller's memory.",
-    ]
-    print(text := "\n".join(lines))
-    save_report("aws", text)
+    return rows, growth
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="scripts/bench aws", description=__doc__)
+    parser.add_argument("--only", choices=["sustained"], help="run only this part, and save no report")
+    only = parser.parse_args().only
+    moto = programs.from_pypi("moto", "moto[server]==5.2.5") / "moto_server"
+    rows, growth = ([], 0.0) if only else short_rounds(moto)
+    rows.append((SUSTAINED, *medians([sustained_round(moto) for _ in range(SUSTAINED_ROUNDS)])))
+    lines = [f"{measured('moto 5.2.5')}, as medians of alternating rounds.", ""]
+    lines += ["| Measurement | nova0 | Other | Ratio | Goal |", "|---|---|---|---|---|"]
+    for name, ours, other in rows:
+        goal = "≥ 1.2" if name == SUSTAINED else "≥ 3" if "moto" in name else ""
+        lines.append(f"| {name} | {ours:.1f} | {other:.1f} | {ours / other:.2f} | {goal} |")
+    if not only:
+        lines += ["", f"The first EC2 request and the transfers added {growth:.1f} MiB to the controller's memory."]
+        save_report("aws", "\n".join(lines))
+    print("\n".join(lines))
 
 
 if __name__ == "__main__":

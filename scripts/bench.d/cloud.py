@@ -7,6 +7,7 @@ does not answer), in turns with plain `virsh create` of the same guest.
 from __future__ import annotations
 
 import argparse
+import itertools
 import json
 import os
 import re
@@ -50,7 +51,7 @@ class Cloud:
     """One `nova0 up`, and a session with its API as the user demo would have it."""
 
     def __init__(self, folder: Path, *words: str, port: int, command: Sequence[str] = (str(NOVA0),)) -> None:
-        self.command = command
+        self.command, self.request_numbers = command, itertools.count()
         self.state, self.url = folder / "state", f"http://127.0.0.1:{port}"
         self.environment = {**os.environ, "HOME": str(folder), "NOVA0_STATE_PATH": str(self.state)}
         began = time.monotonic()
@@ -208,29 +209,28 @@ def cloud(*words: str, port: int = 18790, command: Sequence[str] = (str(NOVA0),)
         shutil.rmtree(folder, ignore_errors=True)
 
 
-def fake() -> dict[str, str]:
+def fake(*, short: bool) -> dict[str, str]:
     os.environ["NOVA0_FAKE__VCPUS"] = str(BOOTS + CROWD)  # The default host is too small for these servers.
     firsts = []
-    for _ in range(UPS - 1):
+    for _ in range(1 if short else UPS - 1):
         with cloud("--fake") as made:
             firsts.append(made.first_call_s)
     with cloud("--fake") as made:
         firsts.append(made.first_call_s)
         made.use_large_network()
         made.active_after("warm")
-        idle, listing = made.idle(), made.list_s()
+        idle, listing = {} if short else made.idle(), made.list_s()
         times = [made.active_after(f"one{n}") for n in range(BOOTS)]
         rate = made.crowd(CROWD)
         memory = {process: made.pss_mib(process) for process in ("controller", "host")}
     return {
         "memory of a controller (PSS)": f"{memory['controller']:.0f} MiB",
-        "memory of a host's agents (PSS)": f"{memory['host']:.0f} MiB (fake driver)",
+        "memory of a simulated host with 500 servers (PSS)": f"{memory['host']:.0f} MiB",
         "`nova0 up` to the first API response": f"{statistics.median(firsts):.2f} s",
         "POST to ACTIVE, median": f"{statistics.median(times) * 1000:.0f} ms",
         "boots": f"{rate:.0f} per second",
         "`nova0 ps`": f"{listing:.2f} s",
-        "an idle controller": "{:.2f} % of a core, {} bytes written".format(*idle["controller"]),
-        "an idle host": "{:.2f} % of a core, {} bytes written".format(*idle["host"]),
+        **{f"an idle {name}": "{:.2f} % of a core, {} bytes written".format(*spent) for name, spent in idle.items()},
     }
 
 
@@ -238,7 +238,7 @@ def _sockets(folder: str, names: list[str]) -> list[str]:
     return [name for name in names if (Path(folder) / name).is_socket()]
 
 
-def real() -> dict[str, str]:
+def real(rounds: int) -> dict[str, str]:
     """Boots through nova0 and plain `virsh create` of the same guest, in turns."""
     with cloud() as made:
         socket = made.state / "libvirt" / "run" / "libvirt-sock"
@@ -264,7 +264,7 @@ def real() -> dict[str, str]:
         plain.write_text(text)
         owner = disk.parent.stat()
         ours, theirs = [], []
-        for n in range(ROUNDS):
+        for n in range(rounds):
             ours.append(made.active_after(f"real{n}"))
             shutil.copytree(kept, beside)
             for path in (beside, *beside.rglob("*")):  # guests run as a user of their own
@@ -288,12 +288,17 @@ def real() -> dict[str, str]:
 
 
 def main() -> None:
-    argparse.ArgumentParser(prog="scripts/bench cloud", description=__doc__).parse_args()
-    figures = fake() | (real() if os.geteuid() == 0 and shutil.which("virsh") else {})
+    parser = argparse.ArgumentParser(prog="scripts/bench cloud", description=__doc__)
+    parser.add_argument("--short", action="store_true", help="run fewer rounds, skip the idle rows and save no report")
+    short = parser.parse_args().short
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # An installation has compiled modules.
+    has_libvirt = os.geteuid() == 0 and shutil.which("virsh")
+    figures = fake(short=short) | (real(2 if short else ROUNDS) if has_libvirt else {})
     lines = [f"{measured()}.", "", "| Measurement | Goal | Result |", "|---|---|---|"]
-    lines += [f"| {name} | {GOALS[name]} | {value} |" for name, value in figures.items()]
+    lines += [f"| {name} | {GOALS.get(name, '')} | {value} |" for name, value in figures.items()]
     print(text := "\n".join(lines))
-    save_report("cloud", text)
+    if not short:
+        save_report("cloud", text)
 
 
 if __name__ == "__main__":

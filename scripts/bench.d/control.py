@@ -27,16 +27,17 @@ from cloud import ROOT, Cloud, cloud
 from reports import measured, save_report
 
 from tests.ports import free_port
-from tests.upgrade.releases import V0_1_0, Environment, Release
+from tests.upgrade.releases import V0_2_0, Environment, Release
 
 SINGLE_BOOTS, CONCURRENT_BOOTS, LOAD_S = 14, 60, 0.4  # These apply to each round.
+# The API keeps the JSON of the last 1,000 servers that it has rendered, for each microversion. These exceed that.
+MICROVERSIONS = [f"2.{minor}" for minor in range(27, 67)]
+DETAIL, RENDERED = "list 100 servers in detail", "list 100 servers in detail, each rendered again, requests/s"
 GOALS = {
-    "boots per second": "≥ 2",
-    "POST to ACTIVE, ms": "≤ 0.5",
-    "list 20 servers, requests/s": "≥ 1.6",
-    "list 100 servers in detail, requests/s": "≥ 1.3",
-    "show a server, requests/s": "≥ 1.6",
-    "`up --fake --ephemeral` to the first response, s": "≤ 0.6",
+    "boots per second": "≥ 1.7",
+    "POST to ACTIVE, ms": "≤ 0.6",
+    f"{DETAIL}, requests/s": "≥ 2",
+    RENDERED: "≥ 2",
 }
 Command = list[str]
 Samples = Iterator[tuple[str, int, float]]  # A sample has its row, the index of its version, and a value.
@@ -98,6 +99,8 @@ def requests(commands: list[Command], rounds: int) -> Samples:
         for name, (path, _) in READS.items():
             for version, one in turns(rounds):
                 yield f"{name}, requests/s", version, rate(one, "GET", path.format(shown[version]), seconds=LOAD_S)
+        for version, one in turns(rounds):
+            yield RENDERED, version, rate(one, "GET", READS[DETAIL][0], seconds=LOAD_S, versions=MICROVERSIONS)
 
 
 def resolve(commit: str) -> Release:
@@ -114,7 +117,7 @@ def resolve(commit: str) -> Release:
 def main() -> None:
     parts = {part.__name__: part for part in (starts, requests)}
     parser = argparse.ArgumentParser(prog="scripts/bench control", description=__doc__)
-    parser.add_argument("--against", metavar="COMMIT", default=V0_1_0.name, help="default: %(default)s")
+    parser.add_argument("--against", metavar="COMMIT", default=V0_2_0.name, help="default: %(default)s")
     parser.add_argument("--rounds", type=int, choices=range(2, 13), default=7, metavar="N", help="default: %(default)s")
     parser.add_argument("--only", choices=parts)
     args = parser.parse_args()
@@ -133,10 +136,10 @@ def main() -> None:
     for row, (new, old) in samples.items():
         ratio = median(ours / theirs for ours, theirs in zip(new, old, strict=True))
         values = (f"{float(f'{median(one):.3g}'):,g}" for one in (new, old))
-        goal = GOALS.get(row, "") if baseline == V0_1_0 else ""
+        goal = GOALS.get(row, "") if baseline.commit == V0_2_0.commit else ""
         lines.append(f"| {row} | {' | '.join(values)} | {ratio:.2f} | {goal} |")
     print(text := "\n".join(lines))
-    if baseline == V0_1_0 and not args.only:
+    if baseline.commit == V0_2_0.commit and not args.only:
         save_report("control", text)
 
 
