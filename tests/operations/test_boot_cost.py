@@ -9,6 +9,7 @@ from nova0.controller.compute.operations import boot
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.host.operations import prepare
 from nova0.objects.host import SERVICE_VERSION
+from tests.operations.test_crash_matrix import crash_everywhere
 from tests.operations.world import CONTROLLER
 from tests.waiting import wait_until
 
@@ -60,6 +61,13 @@ def test_a_host_of_an_earlier_release_gets_two_calls(world, monkeypatch):
     calls = watch_calls(world)
     world.boot(host="lab1")
     assert calls == ["prepare", "start"]
+
+
+@pytest.mark.once
+@pytest.mark.parametrize("way", ["forth", "back"])
+def test_a_boot_in_two_calls_survives_every_crash(world, option, monkeypatch, way):
+    monkeypatch.setattr(boot, "ONE_CALL_SERVICE_VERSION", SERVICE_VERSION + 1)
+    crash_everywhere(world, option, "boot", way)
 
 
 def test_the_build_timeout_spares_a_server_whose_host_may_start_it(world, option):

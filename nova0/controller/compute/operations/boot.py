@@ -214,7 +214,7 @@ class Boot(ServerOperation[BootState]):
             self.next_round()
             return RetryAfter(seconds=retry.DATABASE_OUTAGE.pause_s, at_work=True)
         except MeshError as error:
-            return self._elsewhere(row, error)
+            return self._failed_to_prepare(row, host, error)
         return Done(then=announce_ports, next="finish" if self.state.is_spare else None, with_next=bool(self._started))
 
     def start(self) -> Done | RetryAfter:
@@ -273,11 +273,12 @@ class Boot(ServerOperation[BootState]):
         except HostSilent:
             return RetryAfter(seconds=retry.UNKNOWN_RESULT.pause_s)
         commit: Commit = lambda: set_instance(self.uuid, vm_state=VmState.BUILDING, task_state=TaskState.SPAWNING)  # noqa: E731
+        announce = partial(self.context.ports_changed, self.uuid)
         if found is not None and found.power_state == PowerState.RUNNING:
             self.state.power_state = int(found.power_state)
-            return Done(next="finish", commit=commit, then=partial(self.context.ports_changed, self.uuid))
+            return Done(next="finish", commit=commit, then=announce)
         self.next_round()
-        return Done(next="prepare" if found is None else "start", commit=commit)
+        return Done(next="prepare" if found is None else "start", commit=commit, then=announce)
 
     def gave_up(self, error: Exception) -> Commit:
         row = self.instance()
@@ -367,6 +368,19 @@ class Boot(ServerOperation[BootState]):
             return self.context.store.read(closure)
         except REFUSED as error:
             raise Failed(f"server {self.uuid}: its database record failed validation: {error}") from error
+
+    def _failed_to_prepare(self, row: InstanceRow, host: str, error: MeshError) -> Done | RetryAfter:
+        """Try another host, but first verify that the guest is off if this one had permission to start it."""
+        if self.context.store.read(lambda: start_permission.held(self.uuid, host)):
+            try:
+                found = self.compute(host).inspect(self.uuid)
+            except HostSilent as silence:
+                return self._unsettled(row, silence)
+            except MeshError:  # The host cannot reach its hypervisor, so its report of the failure stands.
+                found = None
+            if found is not None and found.power_state == PowerState.RUNNING:
+                return Done(then=partial(self.context.ports_changed, self.uuid))
+        return self._elsewhere(row, error)
 
     def _unanswered(self, row: InstanceRow, host: str, error: HostSilent) -> Done | RetryAfter:
         """Try another host, unless this one has permission to start the guest."""
