@@ -220,6 +220,9 @@ class Bench:
         ended = threads_of(controller.pid)
         cores = {at: (name, (s - burnt.get(at, ("", 0.0))[1]) / took) for at, (name, s) in ended.items()}
         figures["cores"], figures["took_s"] = sum(share for _, share in cores.values()), took
+        boots = options.rate * options.seconds
+        figures["cpu_ms_a_boot"] = 1000 * (figures["cores"] - figures["idle_cores"]) * took / boots
+        say(f"controller CPU for each boot, above the idle load: {figures['cpu_ms_a_boot']:.1f} ms")
         if profile is not None:
             profile.send_signal(signal.SIGINT)
             profile.wait(60)
@@ -422,6 +425,7 @@ def shown(figures: dict[str, Any]) -> str:
         "delay until the scheduler sees a host's report (goal: under 2 s)": spread(figures["report_lag_s"]),
         "oldest heartbeat of a host that counts as up (goal: under 2 s)": spread(figures["life_age_s"]),
         "controller CPU": f"{cores:.0f} % of a core; {idle:.0f} % before the boots",
+        "controller CPU for each boot": f"{figures['cpu_ms_a_boot']:.1f} ms",
         "CPU by component": shares(figures["parts"]),
         "controller memory": f"{figures['memory_mib']:.0f} MiB; {figures['memory_kib_a_host']:.0f} KiB per host",
         "hosts with a full set of connections": whole,
