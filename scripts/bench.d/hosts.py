@@ -195,7 +195,7 @@ class Bench:
                 f"a process may open {descriptors()} files here: {full} hosts have all connections of a real one, "
                 f"{options.hosts - full} only the link, which carries their heartbeats, too"
             )
-        pause_s = -(-options.hosts // PER_PROCESS) / JOINING
+        pause_s = -(-options.hosts // PER_PROCESS) / options.joining
         for first in range(0, options.hosts, PER_PROCESS):
             last = min(options.hosts, first + PER_PROCESS)
             self.processes.append(HostProcess(self.folder, first, last, full, pause_s))
@@ -514,6 +514,7 @@ def main() -> int:
     parser.add_argument("--hosts", type=int, default=HOSTS)
     parser.add_argument("--rate", type=int, default=RATE, help="boots per second")
     parser.add_argument("--seconds", type=int, default=SECONDS)
+    parser.add_argument("--joining", type=int, default=JOINING, help="hosts that start per second")
     parser.add_argument("--no-profile", action="store_true", help="without py-spy beside it")
     parser.add_argument("--keep", action="store_true", help="leave folders and logs")
     parser.add_argument("--json", action="store_true", help="all figures at the end")

@@ -265,7 +265,7 @@ class _Ports:
         self._compiler = (rules or Compiler)(frozenset(group for groups in self._groups.values() for group in groups))
         policies = {row.policy_id for row in rows} | {network.qos_policy_id for network in networks}
         self._limits = qos.limits({policy for policy in policies if policy})
-        self._alike: dict[tuple[Any, ...], Port] = {}
+        self._alike: dict[Hashable, Port] = {}
 
     def of(self, row: _Row, network: NetworkRow, subnets: list[SubnetRow]) -> Port:
         """Return a port. Most ports differ from an earlier one only in their names and their one address."""
