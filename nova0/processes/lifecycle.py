@@ -37,6 +37,10 @@ def run(name: str) -> int:
         print(f"nova0: unknown process {name!r}: must be controller or host", file=sys.stderr)
         return 2
     names = ["controller", "host"] if name == "controller" and CONF.conductor.use_local else [name]
+    if name == "controller":
+        from nova0.controller.db.backends.options import skip_unused_drivers
+
+        skip_unused_drivers()
     makers = {one: _load(one) for one in names}
     log.setup(
         CONF.log_level, CONF.log_file, most_bytes=CONF.max_logfile_size_mb * 1024 * 1024, kept=CONF.max_logfile_count
@@ -78,9 +82,6 @@ def _load(name: str) -> Callable[[], Any]:
             from nova0.processes.host_process import HostProcess
 
             return HostProcess
-        from nova0.controller.db.backends.options import skip_unused_drivers
-
-        skip_unused_drivers()
         from nova0.processes.controller_start import create
 
         return create
