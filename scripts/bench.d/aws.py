@@ -3,9 +3,10 @@
 Both EC2 servers receive the same signed requests from a plain HTTP client, because boto3 itself would take most of the
 time. The results are written to build/bench. The benchmark needs curl, and apt's package lists.
 
-In each round of the sustained launches, a new server of each kind gets requests from 16 clients for 30 s, all for one
-subnet. The time runs until every instance is running. The simulated hypervisor keeps its guests in memory, as moto
-does. The database and the host's records are written to disk as always.
+In each round of the sustained launches, a new server of each kind gets requests for 30 s, all for one subnet. The time
+runs until every instance is running. nova0 has 16 clients. moto has one, because it waits for no disk and sometimes
+fails concurrent launches with HTTP 500. The simulated hypervisor keeps its guests in memory, as moto does. The database
+and the host's records are written to disk as always.
 """
 
 from __future__ import annotations
@@ -129,7 +130,7 @@ def ec2_rates(cloud: clouds.AwsCloud, account: clouds.Account, moto_port: int) -
     ]
 
 
-def sustained_rate(port: int, keys: Credentials, is_building: Callable[[], object]) -> float:
+def sustained_rate(port: int, keys: Credentials, clients: int, is_building: Callable[[], object]) -> float:
     """Return the instances per second from the first request until the last instance runs."""
     ec2 = partial(call, port, keys)
     image = re.findall(r"<imageId>(ami-\w+)", ec2("DescribeImages"))[0]
@@ -144,8 +145,8 @@ def sustained_rate(port: int, keys: Credentials, is_building: Callable[[], objec
         return count
 
     began = time.perf_counter()
-    with ThreadPoolExecutor(CLIENTS) as clients:
-        count = sum(clients.map(client, range(CLIENTS)))
+    with ThreadPoolExecutor(clients) as pool:
+        count = sum(pool.map(client, range(clients)))
     while is_building():
         time.sleep(0.1)
     return count / (time.perf_counter() - began)
@@ -159,14 +160,14 @@ def sustained_round(moto: Path) -> list[float]:
         cloud.admin.ask("PUT", "network", f"/quotas/{account.project_id}", json={"quota": {"port": -1}})
         keys = Credentials(account.access_key, account.secret_key)
         servers = partial(account.openstack.get, "compute", "/servers/detail", limit=1)
-        ours = sustained_rate(cloud.port, keys, lambda: servers(status="BUILD")["servers"])
+        ours = sustained_rate(cloud.port, keys, CLIENTS, lambda: servers(status="BUILD")["servers"])
         if failed := servers(status="ERROR")["servers"]:
             raise SystemExit(f"bench: a boot failed: {failed[0]['fault']['message']}")
         cloud.machine.run("down")  # Deleting the servers one by one would take longer than the measurement.
         shutil.rmtree(cloud.machine.state)
     with ExitStack() as stack:
         start(stack, port := free_port(), moto, "-H", "127.0.0.1", "-p", str(port))
-        return [ours, sustained_rate(port, keys, lambda: False)]
+        return [ours, sustained_rate(port, keys, 1, lambda: False)]
 
 
 def medians(pairs: list[list[float]]) -> tuple[float, float]:
