@@ -100,7 +100,8 @@ def begin(guests: Guests, uuid: str, generation: int, target: Target, mode: Migr
             guests.lease.check(uuid)
             guests.driver.unpause(uuid)
             guests.driver.pause(uuid)
-        record.leased = record.arrived_paused = False
+            record.arrived_paused = False
+        record.leased = False
         guests.records.keep(record)
         outgoing = guests.outgoing[uuid] = Outgoing(generation)
         mode = replace(mode, run=state == PowerState.RUNNING)

@@ -82,6 +82,7 @@ def start_with_permission(guests: Guests, uuid: str, generation: int, found: Fou
     elif not instant.start(guests, record.instance, generation):  # The attempt may have used up the lease.
         start_with_permission(guests, uuid, generation, guests.driver.find(uuid))
     crash_point("host.start.started")
+    guests.volumes.local.open(record)
 
 
 def _connect_volumes(guests: Guests, uuid: str) -> None:
