@@ -46,6 +46,7 @@ from nova0.objects.volume import Pool
 # 5: online extend through a connector, LUKS2, IPv6 router gateways.
 # 6: EC2 metadata options, instance profiles, changed user data on config drives, the route tables of VPCs.
 # 7: iSCSI volumes.
+# 8: `prepare` can also start the guest.
 SERVICE_VERSION = 8
 
 # The controller lists this as the `what` of a Trouble for a host with which it has no protocol in common.
