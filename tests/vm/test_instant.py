@@ -46,6 +46,7 @@ def test_clones_differ_and_one_that_does_not_confirm_its_reseed_is_destroyed(hos
             assert before - 3 < int(now) < time.time() + 2
             unique.update(secrets)
         assert len(unique) == 4
+        assert ssh(host, key_path, good[0].ports[0], "ls /proc/fs/jbd2").startswith("vda"), "the disk has no journal"
         devices = ssh(host, key_path, good[0].ports[0], "cat /sys/bus/virtio/devices/*/device").split()
         assert VIRTIO_NET in devices and VIRTIO_BALLOON not in devices, "a balloon punches holes into the template"
 

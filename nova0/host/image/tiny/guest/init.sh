@@ -32,7 +32,8 @@ done
 if [ -n "$disk" ]; then
   if ! mount -t ext4 -o noatime "$disk" /disk 2>/dev/null; then
     if [ "$(head -c 65536 "$disk" | tr -d '\000' | wc -c)" = 0 ]; then
-      mke2fs -q -F -L nova0-tiny -m 0 -I 256 -i 16384 -O has_journal,extents,flex_bg,uninit_bg,huge_file \
+      # The full path avoids busybox's mke2fs, which ignores the features.
+      /sbin/mke2fs -q -F -L nova0-tiny -m 0 -I 256 -i 16384 -O has_journal,extents,flex_bg,uninit_bg,huge_file \
         -E lazy_itable_init=1,lazy_journal_init=1,nodiscard "$disk" >/dev/null 2>&1
       mount -t ext4 -o noatime "$disk" /disk || echo "nova0-tiny: $disk cannot be used, nothing will be kept" >/dev/console
     else
