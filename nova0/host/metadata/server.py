@@ -223,4 +223,6 @@ class _Server(pywsgi.WSGIServer):
 
     def handle(self, sock: Any, address: Any) -> None:
         sock.settimeout(SLOW_S)
+        # Headers and body are separate writes. On a reused connection, the body would wait 40 ms for a delayed ACK.
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         super().handle(sock, address)
