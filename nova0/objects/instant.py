@@ -13,6 +13,7 @@ TEMPLATE_SKU = "nova0-template"  # A guest that finds this SKU in its SMBIOS dat
 # The host begins the console log with one of these lines. The second continues with the reason.
 CLONED_NOTE = "nova0: this server was cloned from a template"
 BOOTED_NOTE = "nova0: this server boots normally instead of instantly, because "
+SSH_READY_NOTE = "nova0: SSH is ready, and cloud-init continues"  # A Debian clone prints this before its login prompt.
 
 
 def requested_value(metadata: Mapping[str, str], image_properties: Mapping[str, object]) -> str:

@@ -64,6 +64,15 @@ def test_the_readme_launches_a_debian_guest_under_kvm_and_the_host_keeps_its_dns
     assert subprocess.run([FRESH, *words], check=False).returncode == 0
 
 
+def test_instant_debian_servers_run_under_kvm_with_apparmor_enforcing():
+    before = (
+        f"scripts/demo --prepare && {INSTALL} mmdebstrap e2fsprogs && nova0 image build debian --output /srv && "
+        "tests/vm/debian13_quiet.sh /srv/debian.qcow2"
+    )
+    words = ["--vm", "--slow-clock", "--before", before, "tests/vm/debian13_instant.sh"]
+    assert subprocess.run([FRESH, *words], check=False).returncode == 0
+
+
 @pytest.mark.parametrize("firewall", ["none", "ufw"])
 def test_the_package_runs_a_cloud_that_survives_an_upgrade_and_a_reboot(package, firewall):
     copy, install = install_options(package)

@@ -26,7 +26,7 @@ from nova0.deprecation import wants_release_0_1
 from nova0.disk_image.layout import ROOT_TAR
 from nova0.objects import oci
 from nova0.objects.capabilities import CONTAINER, vm_mode
-from nova0.objects.instant import SERVER_PROPERTY, SPARE
+from nova0.objects.instant import SERVER_PROPERTY, SPARE, SSH_READY_NOTE
 from nova0.objects.server_properties import MOUNT, START_DELAY, START_ORDER
 
 STAGE_OF_TASK = {
@@ -369,10 +369,10 @@ def follow(cloud: Cloud, server_id: str, image: dict[str, Any], progress: Progre
 
 
 def is_ready(console: str) -> bool:
-    """True once the tiny guest has said so; for others, once they ask for a login."""
+    """Return whether the console shows a login prompt, or the line with which nova0's images announce SSH."""
     if "nova0-tiny" in console:
         return servers.READY_MARK in console
-    return LOGIN_PROMPT in console
+    return LOGIN_PROMPT in console or SSH_READY_NOTE in console
 
 
 def has_no_address(console: str) -> bool:

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
 from nova0.cli.servers import servers
+from nova0.objects.instant import SSH_READY_NOTE
 
 BRIEF_WAIT_S = 2.0
 START_GRACE_S = 30.0  # A guest that has not started cloud-init this long after its login prompt has none.
@@ -44,7 +45,7 @@ def outcome(console: str, *, has_user_data: bool) -> Outcome:
     has_ended = re.search(
         r"Cloud-init v\. \S{1,80} finished at|(?:Finished|Failed to start) .{0,200}cloud-final", console
     )
-    return Outcome("Cloud-init v. " in console, bool(has_ended), failure)
+    return Outcome("Cloud-init v. " in console or SSH_READY_NOTE in console, bool(has_ended), failure)
 
 
 def early_failure(cloud: Cloud, server_id: str) -> str | None:

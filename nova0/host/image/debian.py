@@ -49,11 +49,16 @@ FILES = {
     "etc/cloud/cloud.cfg.d/90_nova0.cfg": (  # the locale that is there: another takes long to make
         "datasource_list: [ ConfigDrive, OpenStack, NoCloud, None ]\napt_preserve_sources_list: true\nlocale: C.UTF-8\n"
     ),
+    "etc/systemd/system/systemd-resolved.service.d/nova0.conf": (
+        "# cloud-init's local stage looks up an invalid name, for which a running resolver would wait on LLMNR.\n"
+        "[Unit]\nAfter=cloud-init-local.service\nBefore=cloud-init.service cloud-init-network.service\n"
+    ),
     "boot/grub/grub.cfg": (  # the links lead to the newest kernel, also after an upgrade
         "linux /vmlinuz root=LABEL=root ro init=/usr/lib/nova0/init console=tty0 console=ttyS0,115200\n"
         "initrd /initrd.img\nboot\n"
     ),
 }
+_SCRIPTS = Path(__file__).parent
 _HIDE_BOOT_ID = """\
 # The kernel chooses the boot ID when it is first read. udev must not do that in a template for instant servers.
 if [ $$ = 1 ] && [ "$(cat /sys/class/dmi/id/product_sku 2>/dev/null)" = nova0-template ]; then
@@ -75,9 +80,10 @@ def build(output_dir: Path, progress: Callable[[str], None] = lambda line: None)
     with _work_directory(output_dir, NEEDED) as work:
         tree, disk = work / "tree", work / "disk.raw"
         _packages(tree, PACKAGES, progress)
-        _add_instant_support(tree)
         for name, text in FILES.items():
             atomic_file.write(tree / name, text, 0o644, sync=False)
+            (tree / name).parent.chmod(0o755)
+        _add_instant_support(tree)  # The guest takes a file that is newer than its first process for a modification.
         progress("building the boot loader")
         _run("chroot", str(tree), "grub-mkimage", "-O", "i386-pc", "-o", "/boot/grub/core.img",
              "-p", "(hd0,msdos1)/boot/grub", *GRUB_MODULES)  # fmt: skip
@@ -99,7 +105,8 @@ def _add_instant_support(tree: Path) -> None:
     _run("chroot", str(tree), "update-initramfs", "-u")
     (directory := tree / "usr/lib/nova0").mkdir()
     directory.chmod(0o755)
-    atomic_file.write(directory / "init", Path(__file__).with_name("debian_init.sh").read_bytes(), 0o755, sync=False)
+    atomic_file.write(directory / "init", _SCRIPTS.joinpath("debian_init.sh").read_bytes(), 0o755, sync=False)
+    atomic_file.write(directory / "login.sh", _SCRIPTS.joinpath("debian_login.sh").read_bytes(), 0o644, sync=False)
     atomic_file.write(directory / "instant.sh", (GUEST / "instant.sh").read_bytes(), 0o644, sync=False)
     atomic_file.write(directory / "reseed", reseed.program(), 0o755, sync=False)
 
@@ -114,7 +121,7 @@ def build_container(output_dir: Path, progress: Callable[[str], None] = lambda l
         tree, archive = work / "tree", work / "debian.tar"
         _packages(tree, [name for name in PACKAGES if name not in _ONLY_FOR_MACHINES], progress)
         for name, text in FILES.items():
-            if not name.startswith(("boot/", "etc/fstab")):
+            if not name.startswith(("boot/", "etc/fstab", "etc/systemd/")):
                 atomic_file.write(tree / name, text, 0o644, sync=False)
         progress("creating the archive")
         _run("tar", "-cf", str(archive), "-C", str(tree), "--numeric-owner", "--xattrs", "--acls", ".")

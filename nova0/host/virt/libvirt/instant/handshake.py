@@ -13,6 +13,7 @@ from ipaddress import IPv4Network
 
 from gevent import socket
 
+from nova0.host.virt.libvirt.instant import early_login
 from nova0.host.virt.libvirt.instant.requirements import CannotClone
 from nova0.objects.instance import Instance
 from nova0.objects.network.topology import NO_DNS, FixedIpv4
@@ -31,8 +32,10 @@ def await_template(channel: socket.socket, timeout_s: float, check: Callable[[],
 
 def reseed(channel: socket.socket, instance: Instance, timeout_s: float, check: Callable[[], None]) -> None:
     """Send a running clone a seed, the time and its identity, and wait for its confirmation. Raise CannotClone."""
-    nonce = secrets.token_hex(8)
-    words = [nonce, secrets.token_hex(SEED_BYTES), str(round(time.time())), *early_settings(instance)]
+    nonce, settings = secrets.token_hex(8), early_settings(instance)
+    if settings and early_login.is_allowed(instance):
+        nonce = f"login-{nonce}"  # Images of earlier releases accept any nonce, but no further word.
+    words = [nonce, secrets.token_hex(SEED_BYTES), str(round(time.time())), *settings]
     channel.settimeout(timeout_s)
     channel.sendall(" ".join(words).encode() + b"\n")
     _expect(channel, f"reseeded {nonce}\n".encode(), "its clone did not confirm the reseed", timeout_s, check)
