@@ -1,9 +1,12 @@
-"""Measures the time from a request for a tiny server to its SSH banner. It needs root.
+"""Measures the time from a request for a server to SSH. It needs root, and the guests are emulated.
 
-Each round starts a server from the warm pool, as a new clone, and with a cold boot. The guests are emulated.
-Each is deleted before the next one starts, and the template exists before the first round.
+For tiny, each round starts a server from the warm pool, as a new clone, and with a cold boot, and waits for the SSH
+banner. The goals are a quarter of the time of a cold boot, and less than 1 s from the warm pool.
 
-The goals are a quarter of the time of a cold boot, and less than 1 s from the warm pool.
+For Debian, each round starts a clone, a cold server, and the same image in plain QEMU with a NoCloud seed, and waits
+for a successful login with the user's key. The goals are 0.25 of a cold boot, and 1.05 of plain QEMU.
+
+Each guest is deleted before the next one starts, and the template exists before the first round.
 """
 
 from __future__ import annotations
@@ -20,9 +23,13 @@ from reports import measured, save_report
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
+from instant_parts.debian_login import DebianLogins
+
+from nova0.host.image import debian
 from nova0.host.image.tiny.build import build, recipe
 from nova0.objects.instant import CLONED_NOTE, SERVER_PROPERTY, SPARE
 from tests.vm.hosts import Switch
+from tests.vm.test_instant_cloud import InstantCloud
 from tests.vm.test_operations import RealCloud
 from tests.vm.test_three_hosts import Lab
 from tests.waiting import wait_until
@@ -57,10 +64,25 @@ def time_to_banner(lab: Lab, cloud: RealCloud, *, instant: bool, from_pool: bool
     return seconds
 
 
+def tiny_report(lab: Lab, cloud: RealCloud, rounds: int) -> str:
+    first = time_to_banner(lab, cloud, instant=True)
+    modes = ({"instant": True, "from_pool": True}, {"instant": True}, {"instant": False})
+    times = [[time_to_banner(lab, cloud, **mode) for mode in modes] for _ in range(rounds)]
+    pool, clone, cold = (median(column) for column in zip(*times, strict=True))
+    return (
+        f"As medians of {rounds} alternating rounds, an instant `tiny` server sends "
+        f"its SSH banner {clone:.2f} s after the request, and a cold boot takes {cold:.2f} s. The ratio is "
+        f"{clone / cold:.2f}. A server from the warm pool takes {pool:.2f} s. The first instant server, which also "
+        f"creates the template, took {first:.2f} s."
+    )
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(prog="scripts/bench instant", description=__doc__)
-    parser.add_argument("--rounds", type=int, default=7, help="number of rounds (default: 7)")
-    rounds = parser.parse_args().rounds
+    parser.add_argument("--rounds", type=int, default=7, help="number of rounds for tiny (default: 7)")
+    parser.add_argument("--debian-rounds", type=int, default=3, help="number of rounds for Debian (default: 3)")
+    parser.add_argument("--debian-image", type=Path, help="file from `nova0 image build debian` (default: build one)")
+    args = parser.parse_args()
     image = KEPT / f"tiny-{recipe()}"
     if not (image / "tiny.json").exists():
         build(image)
@@ -70,23 +92,18 @@ def main() -> None:
         try:
             lab.start()
             with lab.first.inside():
-                cloud = RealCloud(lab)
+                cloud = InstantCloud(lab)
                 key = {"name": "mine", "public_key": cloud.sql("SELECT public_key FROM keypair")[0][0]}
                 cloud.request("POST", "/v2.1/os-keypairs", {"keypair": key})
-                first = time_to_banner(lab, cloud, instant=True)
-                modes = ({"instant": True, "from_pool": True}, {"instant": True}, {"instant": False})
-                times = [[time_to_banner(lab, cloud, **mode) for mode in modes] for _ in range(rounds)]
+                reports = [tiny_report(lab, cloud, args.rounds)] if args.rounds else []
+                if args.debian_rounds:
+                    disk = args.debian_image or debian.build(lab.first.state_dir / "build")
+                    reports.append(DebianLogins(cloud, disk).report(args.debian_rounds))
         finally:
             lab.end()
     finally:
         switch.close()
-    pool, clone, cold = (median(column) for column in zip(*times, strict=True))
-    text = (
-        f"{measured()}, as medians of {rounds} alternating rounds with emulated guests: an instant `tiny` server sends "
-        f"its SSH banner {clone:.2f} s after the request, and a cold boot takes {cold:.2f} s. The ratio is "
-        f"{clone / cold:.2f}. A server from the warm pool takes {pool:.2f} s. The first instant server, which also "
-        f"creates the template, took {first:.2f} s."
-    )
+    text = "\n\n".join([f"{measured()}, with emulated guests.", *reports])
     print(text)
     save_report("instant", text)
 

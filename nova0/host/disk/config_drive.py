@@ -15,11 +15,11 @@ from nova0.system import atomic_file
 LABEL = "config-2"
 
 
-def write(tree: dict[str, bytes], path: Path) -> None:
+def write(tree: dict[str, bytes], path: Path, label: str = LABEL) -> None:
     """Write `tree` (relative path, e.g. "openstack/latest/meta_data.json", to content) as an ISO at `path`,
     aside and renamed. Rock Ridge and Joliet carry the real names. Mode 0600: it may hold a password."""
     iso = pycdlib.PyCdlib()
-    iso.new(interchange_level=3, vol_ident=LABEL, joliet=3, rock_ridge="1.09")
+    iso.new(interchange_level=3, vol_ident=label, joliet=3, rock_ridge="1.09")
     short = _ShortNames()
     made: set[PurePosixPath] = set()
     try:
