@@ -64,6 +64,7 @@ def test_the_readme_launches_a_debian_guest_under_kvm_and_the_host_keeps_its_dns
     assert subprocess.run([FRESH, *words], check=False).returncode == 0
 
 
+@pytest.mark.timeout(7200)
 def test_instant_debian_servers_run_under_kvm_with_apparmor_enforcing():
     before = (
         f"scripts/demo --prepare && {INSTALL} mmdebstrap e2fsprogs && nova0 image build debian --output /srv && "

@@ -10,7 +10,7 @@ from nova0.objects.instant import PROTOCOL_PROPERTY, SSH_READY_NOTE
 from tests.vm.test_instant_cloud import InstantCloud
 from tests.vm.test_three_hosts import Lab
 
-pytestmark = [pytest.mark.root, pytest.mark.long]
+pytestmark = [pytest.mark.root, pytest.mark.long, pytest.mark.timeout(3600)]
 UNIQUE = "cat /etc/machine-id /proc/sys/kernel/random/boot_id; cut -d' ' -f2 /etc/ssh/ssh_host_ed25519_key.pub"
 ALIKE = (
     "id; getent passwd debian; sudo id -u; cat .ssh/authorized_keys /etc/hosts; stat -c '%a %U' . .ssh .ssh/*; "
