@@ -13,7 +13,8 @@ printf '#!/bin/sh\nhostname > /run/user-data-ran\n' > /tmp/user-data
 
 for name in one two; do
     step "the clone $name"
-    nova0 launch debian $name --instant --cpus 1 --memory 768M --disk 4G --user-data /tmp/user-data --timeout 1800
+    nova0 launch debian $name --instant --early-login --cpus 1 --memory 768M --disk 4G \
+        --user-data /tmp/user-data --timeout 1800
     guest=$(virsh list --name --state-running)
     log=/var/lib/nova0/instances/$(virsh domuuid "$guest")/console.log
     grep -a "nova0: this server was cloned" "$log"

@@ -33,7 +33,12 @@ def test_debian_clones_differ_and_apply_their_key_and_user_data(switch, capabili
             for name, instant in (("first", True), ("second", True), ("late", True), ("cold", False)):
                 (tmp_path / "data").write_text(USER_DATA + "bootcmd: [ls]\n" * (name == "late"))
                 options = ["--memory", "1G", "--disk", "4G", "--user-data", str(tmp_path / "data"), "--json"]
-                options += ["--timeout", "900", *["--instant"] * instant, *["--wait"] * (name != "second")]
+                options += [
+                    "--timeout",
+                    "900",
+                    *["--instant"] * instant,
+                    "--early-login" if name == "second" else "--wait",
+                ]
                 made = json.loads(lab.nova0("lab1", "launch", "debian", name, *options, timeout_s=930))
                 print(name, made["stages"])
                 assert made["instant"] is instant, cloud.console(made["id"])[:300]

@@ -76,6 +76,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
         "--wait", action="store_true", help="also wait for cloud-init, and fail if the user data fails"
     )
     waiting.add_argument("--wait-ready", action="store_true", help="wait until the guest is ready (default)")
+    waiting.add_argument(
+        "--early-login", action="store_true", help="return when an instant Debian server accepts SSH, before cloud-init"
+    )
     waiting.add_argument("--no-wait", action="store_true", help="return as soon as the API accepts the request")
     parser.add_argument(
         "--timeout", type=number.real(0), default=300, metavar="S", help="timeout in seconds (default: 300)"
@@ -163,7 +166,7 @@ def run(args: argparse.Namespace) -> int:
             if args.spare:
                 server = launching.built(cloud, server_id, progress, args.timeout, "SHUTOFF")
             else:
-                server = launching.follow(cloud, server_id, image, progress, args.timeout)
+                server = launching.follow(cloud, server_id, image, progress, args.timeout, args.early_login)
             if args.wait and image.get("disk_format") != "iso" and not servers.is_pretended(cloud, server_id):
                 progress.stage("configuring")
                 left_s = deadline - time.monotonic()

@@ -342,7 +342,9 @@ def built(cloud: Cloud, server_id: str, progress: Progress, timeout_s: float, st
         time.sleep(min(servers.POLL_S, 0.02 + elapsed_s / 20))  # A container is ready within a fraction of a second.
 
 
-def follow(cloud: Cloud, server_id: str, image: dict[str, Any], progress: Progress, timeout_s: float) -> dict[str, Any]:
+def follow(
+    cloud: Cloud, server_id: str, image: dict[str, Any], progress: Progress, timeout_s: float, early_login: bool = False
+) -> dict[str, Any]:
     """As `built`, and on until its guest is ready."""
     deadline = time.monotonic() + timeout_s
     if oci.is_oci(image):  # It has no login prompt, and it may already have exited.
@@ -353,7 +355,7 @@ def follow(cloud: Cloud, server_id: str, image: dict[str, Any], progress: Progre
     if image.get("os_distro") == FAKE_DISTRO or image.get("disk_format") == "iso":
         return server
     progress.stage("ready", label="waiting for the guest")
-    while not is_ready(console := servers.console(cloud, server_id)):
+    while not is_ready(console := servers.console(cloud, server_id), early_login):
         _check(deadline, server, timeout_s)
         time.sleep(servers.POLL_S)  # polling: as any client of the compute API
         server = cloud.get("compute", f"/servers/{server_id}")["server"]
@@ -368,11 +370,11 @@ def follow(cloud: Cloud, server_id: str, image: dict[str, Any], progress: Progre
     return server
 
 
-def is_ready(console: str) -> bool:
+def is_ready(console: str, early_login: bool = True) -> bool:
     """Return whether the console shows a login prompt, or the line with which nova0's images announce SSH."""
     if "nova0-tiny" in console:
         return servers.READY_MARK in console
-    return LOGIN_PROMPT in console or SSH_READY_NOTE in console
+    return LOGIN_PROMPT in console or (early_login and SSH_READY_NOTE in console)
 
 
 def has_no_address(console: str) -> bool:

@@ -65,6 +65,7 @@ def test_other_sources_of_configuration_are_applied_before_the_first_login(monke
     assert not logs_in_early()
 
 
-def test_launch_returns_when_ssh_is_ready_but_its_wait_option_waits_for_cloud_init():
-    assert launching.is_ready(SSH_READY_NOTE)
+def test_launch_returns_before_cloud_init_only_on_request():
+    assert launching.is_ready(SSH_READY_NOTE, early_login=True)
+    assert not launching.is_ready(SSH_READY_NOTE, early_login=False)
     assert provisioning.outcome(SSH_READY_NOTE, has_user_data=False) == (True, False, None)
