@@ -10,7 +10,6 @@ The guest is emulated, which adds to the time of every request. The third disk s
 from __future__ import annotations
 
 import argparse
-import os
 import re
 import shutil
 import sys
@@ -18,16 +17,14 @@ import tempfile
 from pathlib import Path
 from statistics import median
 
+from instant import real_cloud
 from reports import measured, save_report
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from nova0.host.image.tiny.build import build, recipe
-from tests.vm.hosts import Switch, run
+from tests.vm.hosts import run
 from tests.vm.test_operations import RealCloud
-from tests.vm.test_three_hosts import Lab
 
-KEPT = Path(tempfile.gettempdir()) / "nova0-tests"  # The tests keep the image and libvirt's cache here too.
 DISKS = ("vdd", "vdb", "vdc")  # These are the baseline, the volume and the multiattach volume.
 LOADS = {
     "4 KiB random reads, depth 1": "--rw=randread --bs=4k --iodepth=1",
@@ -104,21 +101,9 @@ def main() -> None:
     if (fio := shutil.which("fio")) is None:
         print("guest_volumes was skipped, because fio is not installed")
         return
-    image = KEPT / f"tiny-{recipe()}"
-    if not (image / "tiny.json").exists():
-        build(image)
-    switch = Switch(f"n0b{os.getpid()}")
-    try:
-        lab = Lab(switch, max(KEPT.glob("libvirt-cache-without-kvm-*"), default=None), image, hosts=1)
-        try:
-            lab.start()
-            with lab.first.inside():
-                prepare(cloud := RealCloud(lab), fio)
-                text = table(cloud, args.rounds, args.seconds)
-        finally:
-            lab.end()
-    finally:
-        switch.close()
+    with real_cloud() as cloud:
+        prepare(cloud, fio)
+        text = table(cloud, args.rounds, args.seconds)
     save_report("guest_volumes", f"{measured()}, as medians of {args.rounds} rounds.\n\n{text}")
 
 

@@ -16,6 +16,8 @@ import os
 import sys
 import tempfile
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from statistics import median
 
@@ -35,6 +37,25 @@ from tests.vm.test_three_hosts import Lab
 from tests.waiting import wait_until
 
 KEPT = Path(tempfile.gettempdir()) / "nova0-tests"  # The tests keep the image and libvirt's cache here too.
+
+
+@contextmanager
+def real_cloud() -> Iterator[InstantCloud]:
+    """Run a cloud with emulated guests in a network namespace."""
+    image = KEPT / f"tiny-{recipe()}"
+    if not (image / "tiny.json").exists():
+        build(image)
+    switch = Switch(f"n0b{os.getpid()}")
+    try:
+        lab = Lab(switch, max(KEPT.glob("libvirt-cache-without-kvm-*"), default=None), image, hosts=1)
+        try:
+            lab.start()
+            with lab.first.inside():
+                yield InstantCloud(lab)
+        finally:
+            lab.end()
+    finally:
+        switch.close()
 
 
 def time_to_banner(lab: Lab, cloud: RealCloud, *, instant: bool, from_pool: bool = False) -> float:
@@ -83,26 +104,13 @@ def main() -> None:
     parser.add_argument("--debian-rounds", type=int, default=3, help="number of rounds for Debian (default: 3)")
     parser.add_argument("--debian-image", type=Path, help="file from `nova0 image build debian` (default: build one)")
     args = parser.parse_args()
-    image = KEPT / f"tiny-{recipe()}"
-    if not (image / "tiny.json").exists():
-        build(image)
-    switch = Switch(f"n0b{os.getpid()}")
-    try:
-        lab = Lab(switch, max(KEPT.glob("libvirt-cache-without-kvm-*"), default=None), image, hosts=1)
-        try:
-            lab.start()
-            with lab.first.inside():
-                cloud = InstantCloud(lab)
-                key = {"name": "mine", "public_key": cloud.sql("SELECT public_key FROM keypair")[0][0]}
-                cloud.request("POST", "/v2.1/os-keypairs", {"keypair": key})
-                reports = [tiny_report(lab, cloud, args.rounds)] if args.rounds else []
-                if args.debian_rounds:
-                    disk = args.debian_image or debian.build(lab.first.state_dir / "build")
-                    reports.append(DebianLogins(cloud, disk).report(args.debian_rounds))
-        finally:
-            lab.end()
-    finally:
-        switch.close()
+    with real_cloud() as cloud:
+        key = {"name": "mine", "public_key": cloud.sql("SELECT public_key FROM keypair")[0][0]}
+        cloud.request("POST", "/v2.1/os-keypairs", {"keypair": key})
+        reports = [tiny_report(cloud.lab, cloud, args.rounds)] if args.rounds else []
+        if args.debian_rounds:
+            disk = args.debian_image or debian.build(cloud.lab.first.state_dir / "build")
+            reports.append(DebianLogins(cloud, disk).report(args.debian_rounds))
     text = "\n\n".join([f"{measured()}, with emulated guests.", *reports])
     print(text)
     save_report("instant", text)
