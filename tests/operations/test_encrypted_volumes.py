@@ -54,7 +54,7 @@ def given(monkeypatch):
         does = getattr(owner, name)
         monkeypatch.setattr(owner, name, lambda *args: (found.append(seen(*args)), does(*args))[1])
 
-    note(Connectors, "connect", lambda self, _, connection, shared: (self._machine.host, "connect", connection.key))
+    note(Connectors, "connect", lambda self, _, connection, shared: (self.machine.host, "connect", connection.key))
     note(Volumes, "create", lambda self, volume, source, image, key: (self.machine.host, "create", key))
     note(Volumes, "reimage", lambda self, volume, image, key: (self.machine.host, "reimage", key))
     return found

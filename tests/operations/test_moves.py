@@ -363,7 +363,7 @@ def test_a_hint_holds_for_a_resize_and_an_unshelve(world):
 
 def test_what_a_failed_boot_left_on_a_silent_host_goes_also_if_the_server_moves_there_first(world, monkeypatch):
     monkeypatch.setitem(Operation.ask.__kwdefaults__, "timeout_s", 0.05)
-    with world.held("start") as reached:
+    with world.held("host.prepare.defined", "within") as reached:
         server = world.create().server
         reached()
         first = world.show(server)[HOST]
