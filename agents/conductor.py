@@ -24,7 +24,7 @@ from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.errors import ApiError
-from nova0.controller.hosts import fitting
+from nova0.controller.hosts import balancers, fitting
 from nova0.controller.hosts.fitting import fitting_piece
 from nova0.controller.network import exposure
 from nova0.controller.network import facade as networks
@@ -54,6 +54,7 @@ from nova0.objects.host import (
 )
 from nova0.objects.instance import Instance
 from nova0.objects.instance_profile import TemporaryKeys
+from nova0.objects.network.balancers import BalancerState, BalancerView
 from nova0.objects.network.exposed import ExposedPorts
 from nova0.objects.network.routers import RouterViews
 from nova0.objects.network.topology import NetworkPiece, NetworkPieces
@@ -265,6 +266,16 @@ class ConductorAgent(ConductorAPI):
         host = self._host()
         if self.store.read(lambda: vpns.news(host, states)):
             self.store.write(lambda: vpns.reported(host, states))
+
+    def balancer_revisions(self) -> dict[str, int]:
+        return next(iter(self.store.read(partial(balancers.REVISIONS.each, self._host()))), {})
+
+    def balancer(self, balancer_id: str) -> BalancerView | None:
+        state_dir = self.controller.services.state_dir
+        return next(iter(self.store.read(partial(balancers.VIEW.each, self._host(), balancer_id, state_dir))), None)
+
+    def report_balancers(self, states: list[BalancerState]) -> None:
+        self.store.write(partial(balancers.REPORT.each, self._host(), states))
 
     def underlay_peers(self) -> list[UnderlayPeer]:
         evicted = self.controller.bus.evicted_hosts()

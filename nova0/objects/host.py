@@ -47,7 +47,8 @@ from nova0.objects.volume import Pool
 # 6: EC2 metadata options, instance profiles, changed user data on config drives, the route tables of VPCs.
 # 7: iSCSI volumes.
 # 8: `prepare` can also start the guest.
-SERVICE_VERSION = 8
+# 9: load balancers.
+SERVICE_VERSION = 9
 
 # The controller lists this as the `what` of a Trouble for a host with which it has no protocol in common.
 INCOMPATIBLE_VERSION = "incompatible version"
@@ -199,6 +200,7 @@ class HostState(msgspec.Struct, kw_only=True):
     auto_evacuate: bool = False  # its servers opt in, unless they say otherwise
     need_fencing: Count = 0  # servers that opt in, where it does not fence itself
     permits_post_copy: bool = False
+    runs_balancers: bool = False  # HAProxy is installed, or the host simulates its networks.
     service_version: Count = 0  # its SERVICE_VERSION
     run_id: Word = ""  # another whenever its agent was started
     booted_at: Instant | None = None  # the machine, by its own clock

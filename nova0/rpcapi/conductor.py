@@ -25,6 +25,7 @@ from nova0.objects.host import (
 )
 from nova0.objects.instance import Instance
 from nova0.objects.instance_profile import TemporaryKeys
+from nova0.objects.network.balancers import MAX_BALANCERS, BalancerState, BalancerView
 from nova0.objects.network.exposed import ExposedPorts
 from nova0.objects.network.routers import RouterViews
 from nova0.objects.network.topology import NetworkPieces
@@ -148,6 +149,19 @@ class ConductorAPI(Surface):
     @call(timeout=NORMAL, allow=HOST, repeatable=True)
     def underlay_peers(self) -> list[UnderlayPeer]:  # type: ignore[empty-body]
         """Return the reported details of the hosts that encrypt their tunnels, excluding evicted hosts."""
+
+    @call(timeout=NORMAL, allow=HOST, repeatable=True)
+    def balancer_revisions(self) -> Annotated[dict[Uuid, Generation], Meta(max_length=MAX_BALANCERS)]:  # type: ignore[empty-body]
+        """Return the revision of each load balancer that the calling host must run."""
+
+    @call(timeout=NORMAL, allow=HOST, repeatable=True)
+    def balancer(self, balancer_id: Uuid) -> BalancerView | None:
+        """Return a load balancer, or None if it is not assigned to the calling host. Raises NetworkError if its
+        certificates cannot be decrypted."""
+
+    @call(timeout=NORMAL, allow=HOST, repeatable=True)
+    def report_balancers(self, states: Annotated[list[BalancerState], Meta(max_length=MAX_BALANCERS)]) -> None:
+        """Record the states of some of the calling host's load balancers. Those of other hosts are ignored."""
 
     @cast(allow=HOST)
     def power_changed(self, uuid: Uuid, generation: Generation, power_state: PowerState, reason: Line = "") -> None:
