@@ -33,6 +33,10 @@ class NetworkAPI(Surface):
         """Notify `host` to call `ConductorAPI.vpns` again."""
 
     @cast(allow=CONTROLLER)
+    def balancers_changed(self, host: HostName) -> None:
+        """Notify `host` to call `ConductorAPI.balancer_revisions` again."""
+
+    @cast(allow=CONTROLLER)
     def underlay_changed(self) -> None:
         """Notify the hosts that encrypt their tunnels to call `ConductorAPI.underlay_peers` again."""
 

@@ -24,6 +24,7 @@ from nova0.host.compute.upkeep import Upkeep
 from nova0.host.consoles.sessions import Sessions
 from nova0.host.disk import ownership
 from nova0.host.exposure.exposure import Exposure
+from nova0.host.guests.balancers import Balancers
 from nova0.host.guests.guests import Guests
 from nova0.host.guests.local_volumes import monitor_of
 from nova0.host.guests.networks import Networks, fetch_routers, fetch_views
@@ -144,12 +145,13 @@ class ComputeHost:
             self.host,
             network_driver,
             fetch=lambda: fetch_views(self.conductor()),
-            in_use=lambda: self.guests.networks_in_use(),
+            in_use=lambda: self.guests.networks_in_use() | self.balancers.network_ids(),
             metadata=metadata,
             fetch_routers=lambda: fetch_routers(self.conductor()),
             conductor=self.conductor,
             store_mismatch=self.bus.store_mismatch,
         )
+        self.balancers = Balancers(self.networks, self.conductor)
         self.guests = Guests(
             host=self.host,
             state_dir=s.state_dir,
@@ -184,6 +186,7 @@ class ComputeHost:
             ipv6_addresses=network_driver.ipv6_addresses,
             underlay=lambda: network_driver.underlay.end if network_driver.underlay else None,
             carries=network_driver.carries,
+            runs_balancers=network_driver.runs_balancers,
             pools=self.volumes.pools,
             templates_mb=lambda: instant.disk_usage_mb(self.driver),
             shared=self.guests.shared,
@@ -193,6 +196,7 @@ class ComputeHost:
         self.driver.on_capacity = lambda: self.tell(self.resources.report)
         self.upkeep = Upkeep(self.guests, lambda: self.tell(self.resources.report))
         self.networks.open()
+        self.balancers.open()
         blocked = network_driver.check_firewall()
         self.power = PowerWatch(self.guests)
         self.power.open()
@@ -229,6 +233,7 @@ class ComputeHost:
         self.connectors.close()
         self.volumes.close()
         self.volumes.machine.direct_disks.close()
+        self.balancers.close()
         self.networks.close()
         self.driver.close()
 
@@ -333,6 +338,7 @@ class ComputeHost:
         self.networks.shield(self._members)
         if Role.CONTROLLER in member.roles and member.status is Status.UP and old is not Status.UP:
             self.adoption.adopt_soon()
+            self.balancers.refresh_soon(report_all=True)
             self.exposure.known.refresh_soon()
 
 

@@ -106,8 +106,9 @@ class Resources:
         pools: Callable[[], tuple[Pool, ...]] = tuple,
         ipv6_addresses: Callable[[], list[str]] = list,
         templates_mb: Callable[[], int] = int,
+        runs_balancers: Callable[[], bool] = bool,
     ) -> None:
-        self._ipv6_addresses, self._templates_mb = ipv6_addresses, templates_mb
+        self._ipv6_addresses, self._templates_mb, self._runs_balancers = ipv6_addresses, templates_mb, runs_balancers
         self._ranges, self._underlay, self._carries, self._pools = ranges, underlay, carries, pools
         self._driver, self._conductor, self._guest_nat = driver, conductor, guest_nat
         self._address, self._tunnel_address, self._notes = address, tunnel_address, notes or []
@@ -146,6 +147,7 @@ class Resources:
             auto_evacuate=CONF.auto_evacuate,
             need_fencing=self._need_fencing(),
             permits_post_copy=CONF.libvirt.live_migration_permit_post_copy,
+            runs_balancers=self._runs_balancers(),
             address=measured.address or self._address,
             tunnel_address=measured.tunnel_address or self._tunnel_address,
             ranges=measured.ranges or self._ranges()[:MOST],

@@ -148,8 +148,12 @@ class Upkeep:
         LOG.warning("%s: server %s: restarted %d volume connectors that had exited", guests.host, uuid, len(missing))
         return []
 
+    def _urgent(self) -> tuple[list[Trouble], bool]:
+        """Return the parts of the host's state whose changes are reported immediately."""
+        return self.troubles(), self._guests.networks.driver.runs_balancers()
+
     def _keep(self) -> None:
-        reported, failed = self.troubles(), ""
+        reported, failed = self._urgent(), ""
         while True:
             gevent.sleep(until_next(LOOK_S))
             try:
@@ -161,7 +165,7 @@ class Upkeep:
                 failed = str(error)
             except Exception:
                 LOG.exception("%s: the periodic check of networks and guests failed", self._guests.host)
-            now = self.troubles()
+            now = self._urgent()
             if now != reported:
                 reported = now
                 gevent.spawn(self._report)  # the controller may be away, and then gets everything at its return

@@ -165,6 +165,9 @@ class LinuxNetworkDriver(Builder):
     def vpn_networks(self) -> set[str]:
         return {vpn.network_id for vpn in self._vpns.views.values()}
 
+    def runs_balancers(self) -> bool:
+        return False
+
     def ranges(self) -> list[str]:
         return sorted({str(lan.own.network) for lan in devices.lans(self._seen)})
 

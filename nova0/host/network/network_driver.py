@@ -9,6 +9,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 
+from nova0.host.network.balancers.driver import Balancer, SimulatedBalancer
 from nova0.host.network.namespace import Namespace
 from nova0.host.network.wireguard.underlay import Underlay
 from nova0.objects.host import Carries, Trouble, VpnState, VpnView
@@ -60,6 +61,18 @@ class NetworkDriver(ABC):
     def vpn_networks(self) -> set[str]:
         """The networks that its VPN servers are on."""
         return set()
+
+    def runs_balancers(self) -> bool:
+        """Return whether the programs that load balancers need are installed now."""
+        return True
+
+    def balancer_ids(self) -> list[str]:
+        """Return the load balancers that an earlier run has left on this host."""
+        return []
+
+    def balancer(self, balancer_id: str, wake: Callable[[], None]) -> Balancer:
+        """Return a new or adopted load balancer, which calls `wake` when it needs to be reconciled."""
+        return SimulatedBalancer()
 
     def ranges(self) -> list[str]:
         """The IPv4 networks that the machine itself is on."""

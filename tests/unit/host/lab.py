@@ -21,6 +21,7 @@ from nova0.objects.flavor import Flavor
 from nova0.objects.host import GuestInfo, HostState, UnassignedGuest
 from nova0.objects.image import ImageHolders, ImageRef
 from nova0.objects.instance import Instance, Keypair
+from nova0.objects.network.balancers import BalancerState, BalancerView
 from nova0.objects.network.exposed import ExposedPorts
 from nova0.objects.network.routers import RouterViews
 from nova0.objects.network.topology import FixedIpv4, NetworkPieces, NetworkView, Port, Subnet, in_piece
@@ -49,6 +50,8 @@ class FakeConductor(ConductorAPI):
         self.compared: list[list[GuestInfo]] = []
         self.changes: list[tuple[str, int, int]] = []
         self.asked: list[tuple[str, int]] = []
+        self.balancers: dict[str, BalancerView] = {}
+        self.balancer_states: list[BalancerState] = []
         self.before_answer = lambda: None
 
     def may_start(self, uuid: str, generation: int) -> int:
@@ -88,6 +91,16 @@ class FakeConductor(ConductorAPI):
 
     def routers_after(self, after: str | None) -> RouterViews:
         return RouterViews(routers=())
+
+    def balancer_revisions(self) -> dict[str, int]:
+        return {view.id: view.revision for view in self.balancers.values()}
+
+    def balancer(self, balancer_id: str) -> BalancerView | None:
+        self.before_answer()
+        return self.balancers.get(balancer_id)
+
+    def report_balancers(self, states: list[BalancerState]) -> None:
+        self.balancer_states += states
 
     def vpns(self) -> list:
         return []
@@ -168,6 +181,7 @@ def kill_host(machine: ComputeHost) -> None:
     machine.driver.on_event = lambda event: None
     machine.adoption.close()
     machine.exposure.close()
+    machine.balancers.close()
     machine.volumes.close()
     machine.connectors.close()
     machine.upkeep.close()

@@ -1,0 +1,1 @@
+"""The load balancers of a host. See DESIGN.md in this directory."""
