@@ -15,7 +15,7 @@ from nova0.controller.db.migrations import runner
 from nova0.controller.db.witness import StoreRefused
 from nova0.controller.failover.registry import Lease, Registry
 from nova0.controller.identity import credentials
-from nova0.controller.volume.encryption import wrapping
+from nova0.controller.volume.encryption import keys, wrapping
 
 MAX_SKEW_S = 30.0
 _COMPARED_FILES = (tokens.KEY_FILE, credentials.KEY_FILE, "tls/ca.pem")
@@ -53,9 +53,7 @@ def check_keys(registry: Registry, state_dir: Path) -> None:
     The first controller creates the keys that a single controller creates on demand, and records their fingerprints."""
     connection = registry.connection
     with connection.snapshot():
-        has_volume_keys = "volume_key" in connection.table_names() and connection.rows(
-            "SELECT 1 FROM volume_key LIMIT 1"
-        )
+        wrapped = keys.some_wrapped(connection, connection.table_names())
     with registry.setting("key_fingerprints") as text:
         expected = json.loads(text[0])
         if not expected:
@@ -66,7 +64,7 @@ def check_keys(registry: Registry, state_dir: Path) -> None:
         if CONF.volume.key_encryption_key_command:  # A key store that is down must not keep the cloud down.
             actual[wrapping.FILE] = expected.get(wrapping.FILE)
         with suppress(wrapping.Locked):
-            actual[wrapping.FILE] = wrapping.fingerprint(state_dir, may_make=not expected and not has_volume_keys)
+            actual[wrapping.FILE] = wrapping.fingerprint(state_dir, may_make=not expected and not wrapped)
         if wrong := [name for name, digest in expected.items() if actual.get(name) != digest]:
             raise StoreRefused(
                 f"{', '.join(wrong)} in {state_dir} is missing or differs from the key of the other controllers: copy "

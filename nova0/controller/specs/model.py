@@ -164,6 +164,7 @@ class ServiceSpec:
     quotas: tuple[Quota, ...] = ()
     data: tuple[Data, ...] = ()
     keys: tuple[str, ...] = ()  # Each of these files must match state_files.KEY_PATTERN.
+    sealed: tuple[str, ...] = ()  # These tables have a column `sealed`, which needs the master key.
     omitted: tuple[Omitted, ...] = ()
     periodic: tuple[Every, ...] = ()
     checks: tuple[Check, ...] = ()

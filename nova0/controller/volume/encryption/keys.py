@@ -7,13 +7,17 @@ a volume that has some must never get another key. None stands for "not encrypte
 
 from __future__ import annotations
 
+from collections.abc import Container
+
+from nova0.controller.db.sql.connection import DATABASE, Connection
+from nova0.controller.specs import registry
 from nova0.controller.volume.tables import VolumeKeyRow
 
-LUKS2_WRAPPED_LENGTH = 96  # A wrapped key has this many hex digits with the LUKS2 tag, and 80 without it.
+WRAPPED_LENGTH, LUKS2_WRAPPED_LENGTH = 80, 96  # A wrapped key has this many hex digits, without and with the LUKS2 tag.
 
 
 def promise() -> str:
-    """The id of a row for a new key. The conductor fills it, since only that has the key-encryption key."""
+    """The id of a row for a new key. The conductor fills it, outside the request."""
     made: str = VolumeKeyRow.create(wrapped="").id
     return made
 
@@ -35,10 +39,20 @@ def luks_version(key_id: str | None) -> int | None:
     return 2 if len(wrapped(key_id)) == LUKS2_WRAPPED_LENGTH else 1
 
 
-def some_wrapped() -> list[str]:
-    """Enough to tell whether a key-encryption key is this store's: an imported backup may have another cloud's."""
-    found = VolumeKeyRow.select(VolumeKeyRow.wrapped).where(VolumeKeyRow.wrapped != "").distinct().limit(1000)
-    return [row.wrapped for row in found]
+def some_wrapped(store: Connection = DATABASE, tables: Container[str] | None = None) -> list[str]:
+    """Return wrapped keys of which the right master key opens at least one. Pass `tables` if the schema may be older.
+
+    A few sealed values suffice. Volumes need many samples, because an imported backup can have another cloud's key.
+    """
+    queries = {
+        table: f"SELECT substr(sealed, 1, {WRAPPED_LENGTH}) FROM {table} WHERE sealed != '' LIMIT 3"  # noqa: S608
+        for spec in registry.specs()
+        for table in spec.sealed
+    } | {"volume_key": "SELECT DISTINCT wrapped FROM volume_key WHERE wrapped != '' LIMIT 1000"}
+    for table, query in queries.items():
+        if (tables is None or table in tables) and (rows := store.rows(query)):
+            return [wrapped for (wrapped,) in rows]
+    return []
 
 
 def share(key_id: str | None) -> str | None:

@@ -1,7 +1,7 @@
-"""The key-encryption key, which is in no store and in no API worker, and the keys of volumes that it wraps (RFC 3394).
+"""The master key, or key-encryption key, which wraps the keys of volumes and secrets (RFC 3394).
 
-It is read again for each use, outside any transaction: so one that is lost is missed at once, and one that is put back
-needs no restart.
+It is never in the database. It is read again for each use, so a loss is noticed at once and a restored key needs no
+restart. The only exception is `preload`.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import logging
 import secrets
 import shlex
 import subprocess
+from contextlib import suppress
 from pathlib import Path
 
 from cryptography.hazmat.primitives import keywrap
@@ -35,31 +36,59 @@ declare(
         cfg.StrOpt(
             "key_encryption_key_command",
             default="",
-            help="Command that prints the secret (at least 32 random characters) used to wrap volume encryption keys "
-            "in the database. It runs without a shell whenever a key is needed. If empty, the secret is read from "
-            f"{FILE} in the state directory. That file is created with the first encrypted volume.",
+            help="Command that prints the secret (at least 32 random characters) used to wrap the keys of volumes "
+            "and secrets in the database. It runs without a shell whenever a key is needed. If empty, the secret is "
+            f"read from {FILE} in the state directory. That file is created with the first encrypted volume or secret.",
         )
     ],
     group="volume",
 )
 
 
+_preloaded: dict[str, bytes] = {}  # This maps key_encryption_key_command to the master key.
+
+
 class Locked(VolumeError):
-    """Members may read it: the reason is in the log."""
+    """The master key is unusable. Members may read the message, and only administrators the `reason`."""
+
+    reason = ""
 
 
 def new(state_dir: Path, beside: list[str], luks2: bool = False) -> str:
-    """A new key, wrapped by the same secret as one of those `beside` it in the store. Raises Locked."""
-    wrapping = _read(state_dir, may_make=not beside)
-    if beside and not any(_unwrapped(wrapping, one) for one in beside):
+    """Return a new volume key, wrapped by the same master key as one of those `beside` it. Raises Locked."""
+    return new_pair(state_dir, beside, LUKS2_TAG if luks2 else b"")[1]
+
+
+def new_pair(state_dir: Path, beside: list[str], tag: bytes = b"") -> tuple[bytes, str]:
+    """Return a new key and its wrapped form. Raises Locked."""
+    key = secrets.token_bytes(32)
+    return key, keywrap.aes_key_wrap(verified(state_dir, beside), key + tag).hex()
+
+
+def verified(state_dir: Path, samples: list[str]) -> bytes:
+    """Return the master key if it opens one of the samples, or raise Locked. Without samples, it may be created."""
+    wrapping = _read(state_dir, may_make=not samples)
+    if samples and not any(_unwrapped(wrapping, one) for one in samples):
         raise _wrong(state_dir)
-    return keywrap.aes_key_wrap(wrapping, secrets.token_bytes(32) + (LUKS2_TAG if luks2 else b"")).hex()
+    return wrapping
 
 
-def unwrap(state_dir: Path, wrapped: str) -> VolumeKey:
-    """Raises Locked."""
-    key = _unwrapped(_read(state_dir), wrapped)
+def preload(state_dir: Path) -> None:
+    """Keep the result of key_encryption_key_command for transactions, which cannot run it. A failure is only logged."""
+    if (command := CONF.volume.key_encryption_key_command) and command not in _preloaded:
+        with suppress(Locked):
+            _preloaded[command] = _read(state_dir)
+
+
+def unwrap(state_dir: Path, wrapped: str, *, preloaded: bool = False) -> VolumeKey:
+    """Return a key, or raise Locked. With `preloaded`, no command runs."""
+    command = CONF.volume.key_encryption_key_command
+    wrapping = _preloaded.get(command) if preloaded and command else _read(state_dir)
+    if wrapping is None:
+        raise _locked("key_encryption_key_command in [volume] has not returned a key")
+    key = _unwrapped(wrapping, wrapped)
     if key is None:
+        _preloaded.clear()
         raise _wrong(state_dir)
     return key
 
@@ -102,7 +131,7 @@ def _kept(path: Path, may_make: bool) -> bytes:
     try:
         if may_make and not path.exists():
             offload(atomic_file.create, path, secrets.token_hex(32) + "\n")
-            log.warning("created %s: no encrypted volume can be read without it, so run `nova0 backup`", path)
+            log.warning("created %s: no encrypted volume or secret can be read without it, so run `nova0 backup`", path)
         return path.read_bytes()
     except OSError as error:
         raise _locked(f"{path}: {error.strerror}: restore it from a backup (docs/how-to/encrypt-volumes.md)") from None
@@ -131,8 +160,10 @@ def _printed(command: str) -> bytes:
 
 
 def _locked(why: str) -> Locked:
-    log.error("the keys of encrypted volumes are locked: %s", why)
-    return Locked(
+    log.error("the keys of encrypted volumes and secrets are locked: %s", why)
+    error = Locked(
         "The keys of encrypted volumes are locked: the cloud's key-encryption key is missing or wrong. Volume data "
         "is intact. Ask an administrator to check the controller's log."
     )
+    error.reason = why
+    return error

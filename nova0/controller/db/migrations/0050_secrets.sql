@@ -1,0 +1,6 @@
+CREATE TABLE "secret_container" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "project_id" VARCHAR(255) NOT NULL, "creator_id" VARCHAR(255) NOT NULL, "name" VARCHAR(255), "type" VARCHAR(255) NOT NULL, "created_at" REAL NOT NULL, "updated_at" REAL NOT NULL, "is_private" BOOLEAN NOT NULL, "readers" TEXT NOT NULL, "acl_created_at" REAL, "acl_updated_at" REAL, "consumers" TEXT NOT NULL, "entries" TEXT NOT NULL);
+CREATE INDEX "secret_container_project_id" ON "secret_container" ("project_id");
+CREATE TABLE "secret" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "project_id" VARCHAR(255) NOT NULL, "creator_id" VARCHAR(255) NOT NULL, "name" VARCHAR(255), "secret_type" VARCHAR(255) NOT NULL, "algorithm" VARCHAR(255), "bit_length" INTEGER, "mode" VARCHAR(255), "expires_at" REAL, "created_at" REAL NOT NULL, "updated_at" REAL NOT NULL, "size" INTEGER NOT NULL, "content_type" VARCHAR(255) NOT NULL, "is_private" BOOLEAN NOT NULL, "readers" TEXT NOT NULL, "acl_created_at" REAL, "acl_updated_at" REAL, "consumers" TEXT NOT NULL, "metadata" TEXT NOT NULL, "sealed" TEXT NOT NULL);
+CREATE INDEX "secret_project_id" ON "secret" ("project_id");
+CREATE INDEX "secret_expires_at" ON "secret" ("expires_at");
+CREATE JOIN TABLE FOR LIST "secret"."readers" BY "id";
