@@ -33,6 +33,7 @@ from nova0.controller.network.routing import reconcile
 from nova0.controller.network.routing import views as routers
 from nova0.controller.network.wireguard import underlay, vpns
 from nova0.controller.scheduler.hosts import claims
+from nova0.controller.volume.encryption import wrapping
 from nova0.controller.volume.scheduler import takeover
 from nova0.controller.volume.servers import exports
 from nova0.mesh.errors import BadArguments, Busy, MeshError, NotAllowed
@@ -272,6 +273,7 @@ class ConductorAgent(ConductorAPI):
 
     def balancer(self, balancer_id: str) -> BalancerView | None:
         state_dir = self.controller.services.state_dir
+        wrapping.preload(state_dir)
         return next(iter(self.store.read(partial(balancers.VIEW.each, self._host(), balancer_id, state_dir))), None)
 
     def report_balancers(self, states: list[BalancerState]) -> None:
@@ -354,6 +356,11 @@ class ConductorAgent(ConductorAPI):
         """Routers get candidates in place of hosts that are down or have left their external network."""
         settled = time.monotonic() - self._started_at > SETTLED_S
         return f"changed: {reconcile.tend(self.store, self.controller.liveness, silent_is_down=settled)}"
+
+    @every(5)
+    def move_balancers(self) -> str:
+        """Move the load balancers of lost hosts. The controller also does this as soon as a host goes down."""
+        return f"changed: {self.controller.move_balancers()}"
 
     @every(5)
     def close_volume_exports(self) -> str:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import logging
+import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -28,8 +29,8 @@ from nova0.controller.db.changes.batch import ADMINS, change
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
-from nova0.controller.db.store import Store, Topic
-from nova0.controller.hosts import privacy
+from nova0.controller.db.store import Store, StoreUnavailable, Topic
+from nova0.controller.hosts import balancers, privacy
 from nova0.controller.hosts.fitting import REFUSED
 from nova0.controller.hosts.liveness import HostLiveness
 from nova0.controller.image import catalogue as images
@@ -76,6 +77,7 @@ class Controller:
     ) -> None:
         self.store, self.bus, self.cluster_id = store, bus, cluster_id
         hooks.load(store)
+        self._started_at: float | None = None
         self.liveness = HostLiveness(bus)
         self.scheduler = Scheduler(store, self.liveness)
         self.networks = NetworkTeller(store, bus)
@@ -122,6 +124,7 @@ class Controller:
             log.warning("allocation audit: %s", line)
         self.store.write(images.requeue)
         self.scheduler.stale()
+        self._started_at = time.monotonic()
         self.bus.on_member(self._member_changed)
         self.networks.start()
         self.publisher.start()
@@ -133,6 +136,7 @@ class Controller:
 
     def stop(self, timeout_s: float = 5.0) -> None:
         """Steps of operations under way get `timeout_s` to end; the others are taken up after the next start."""
+        self._started_at = None
         self.cells.stop()
         self.metrics.stop()
         self.upkeep.stop()
@@ -151,10 +155,19 @@ class Controller:
             yield
             self.scheduler.host_states.start_over()
 
+    def move_balancers(self) -> int:
+        """Let other hosts take over the load balancers of lost hosts, and return the number of changes."""
+        if self._started_at is not None:
+            with suppress(StoreUnavailable):  # The store has logged the cause, and the next call tries again.
+                return balancers.replace_lost_hosts(self.store, self.liveness, time.monotonic() - self._started_at)
+        return 0
+
     def _member_changed(self, member: Member, before: Status) -> None:
         news = None if member.host in self.liveness.evicted() else change("hosts", ADMINS)  # its servers are UNKNOWN
         gevent.spawn_later(BELIEVED_S, self.store.publish, Topic.CHANGES, news)
         if ComputeAPI.topic in member.topics:
+            if member.status is Status.DOWN:
+                gevent.spawn(self.move_balancers)
             log.info(
                 "host %s: %s, was %s%s",
                 member.host,
@@ -174,9 +187,13 @@ class NetworkTeller:
         self._grown: set[str] = set()  # These networks have new servers that were not announced yet.
         self._paused: set[str] = set()
         self._routers: set[str] = set()
-        self._mailbox = Mailbox(self._router_changed)
-        self._vpns = Mailbox(lambda host: gevent.spawn(bus.stub(NetworkAPI).vpns_changed, host))
-        self._exposed = Mailbox(lambda host: host and gevent.spawn(bus.stub(NetworkAPI).exposed_changed, host))
+        self._mailboxes = {
+            Topic.NETWORKS: Mailbox(lambda id: self.changed([id] if id else [])),
+            Topic.ROUTERS: Mailbox(self._router_changed),
+            Topic.VPNS: Mailbox(lambda host: gevent.spawn(bus.stub(NetworkAPI).vpns_changed, host)),
+            Topic.EXPOSED: Mailbox(lambda host: host and gevent.spawn(bus.stub(NetworkAPI).exposed_changed, host)),
+            Topic.BALANCERS: Mailbox(lambda host: host and gevent.spawn(bus.stub(NetworkAPI).balancers_changed, host)),
+        }
         self._wakeup = Event()
         self._greenlet: gevent.Greenlet | None = None
 
@@ -196,17 +213,15 @@ class NetworkTeller:
             self._wakeup.set()
 
     def start(self) -> None:
-        self._store.subscribe(Topic.ROUTERS, self._mailbox.post)
-        self._store.subscribe(Topic.VPNS, self._vpns.post)
-        self._store.subscribe(Topic.EXPOSED, self._exposed.post)
+        for topic, mailbox in self._mailboxes.items():
+            self._store.subscribe(topic, mailbox.post)
         self._greenlet = gevent.spawn(self._run)
 
     def stop(self) -> None:
         if self._greenlet is not None:
             self._greenlet.kill()
-        self._mailbox.close()
-        self._vpns.close()
-        self._exposed.close()
+        for mailbox in self._mailboxes.values():
+            mailbox.close()
 
     def _run(self) -> None:
         while True:

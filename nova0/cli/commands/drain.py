@@ -1,4 +1,4 @@
-"""Disable a host for maintenance and move its servers and volumes to other hosts.
+"""Disable a host for maintenance and move its servers, volumes and load balancers to other hosts.
 
 Running servers are live-migrated, stopped servers are cold-migrated, and shelved servers are offloaded. If anything
 cannot be moved, the command prints the reason and exits with code 1. Run it again to move the rest. It does not
@@ -45,7 +45,8 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.servers.acting import Outcome
 
     def outcome(result: dict[str, Any]) -> Outcome:
-        prefix, preposition = ("volume ", "in") if result["kind"] == "volume" else ("", "on")
+        prefix = "" if result["kind"] == "server" else f"{result['kind']} "
+        preposition = "in" if result["kind"] == "volume" else "on"
         text = _OUTCOMES[result["outcome"]].format(preposition=preposition, location=result["location"] or "no host")
         return Outcome(prefix + result["name"], result["id"], text, cloud.qualify_hints(result["error"]))
 

@@ -48,6 +48,12 @@ def network_shape(error: ApiError) -> dict[str, Any]:
     return {"NeutronError": {"type": kind, "message": error.message, "detail": ""}}
 
 
+def balancer_shape(error: ApiError) -> dict[str, Any]:
+    if error.code == 401:
+        return identity_shape(error)
+    return {"faultcode": "Client" if error.code < 500 else "Server", "faultstring": error.message, "debuginfo": None}
+
+
 def mesh_shape(error: ApiError) -> dict[str, Any]:
     """The method's own error: its kind and data, `field` among them where an argument does not fit."""
     body = identity_shape(error)

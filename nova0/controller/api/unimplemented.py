@@ -27,6 +27,9 @@ _CALLS = {  # service -> the beginning of a path, "*" for any one part of it -> 
     "image": {
         "cache": "image cache management",
     },
+    "load-balancer": {
+        "octavia/amphorae": "amphorae; its load balancers run on the hosts",
+    },
     "network": {
         "address-scopes": "address scopes",
         "agents/*/dhcp-networks": "DHCP agent scheduling",

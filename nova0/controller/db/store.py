@@ -81,6 +81,8 @@ class Topic(Enum):
     IMAGES = "images"  # one was deleted, and its bytes are still there
     ROUTERS = "routers"  # what hosts build of one has changed; with its id
     EXPOSED = "exposed"  # the exposed ports that a host must know of have changed; with its name
+    NETWORKS = "networks"  # The network with this ID has a new revision.
+    BALANCERS = "balancers"  # The load balancers of the host with this name have changed.
     CELLS = "cells"  # A cell was added or removed.
     CHANGES = "changes"  # clients must read something again; with a `changes.batch.change`, or None for anything
 

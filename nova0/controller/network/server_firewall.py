@@ -60,6 +60,13 @@ def revoke(server_id: str, project_id: str, purpose: str) -> list[str]:
     return [*affected, *delete(server_id, project_id)]
 
 
+def revoke_everywhere(project_id: str, purposes: set[str]) -> list[str]:
+    """Delete the rules with these descriptions from the groups of all servers in a project."""
+    rules = [one for one in SecurityGroupRuleRow.where("project_id = ?", project_id) if one.description in purposes]
+    found = {(SecurityGroupRow.known("id", one.security_group_id).name, one.description) for one in rules}
+    return [id for name, purpose in found for id in revoke(name.removeprefix(_name("")), project_id, purpose)]
+
+
 def delete(server_id: str, project_id: str) -> list[str]:
     """Remove the group from the server, and delete it unless another port or another group's rule uses it."""
     group, table = group_of(server_id, project_id), SecurityGroupRuleRow

@@ -20,6 +20,7 @@ from nova0.controller.network.extensions import dns, ipv6, qos
 from nova0.controller.network.groups import Compiler, remote_of
 from nova0.controller.network.physical import segments
 from nova0.controller.network.routing import reachability
+from nova0.controller.network.routing.router_ports import BALANCER
 from nova0.controller.network.routing.views import of_network as routing_of
 from nova0.objects import fields
 from nova0.objects.fields import guest_name
@@ -32,6 +33,7 @@ from nova0.objects.network.topology import (
     NetworkPieces,
     NetworkView,
     Port,
+    Rule,
     Subnet,
     Subnet6,
     in_piece,
@@ -43,12 +45,14 @@ LARGE = 200  # ports of a network whose view is sent whole when a server is prep
 LAST = "~"  # comes after every id
 LAST_ID = "ffffffff-ffff-ffff-ffff-ffffffffffff"
 SHARED_S = 1.0
+_ALLOW_ALL = tuple(Rule(direction=way, ethertype=kind) for way in ("ingress", "egress") for kind in ("IPv4", "IPv6"))
 T = TypeVar("T")
 Fit = Callable[[str, Callable[[], NetworkPiece]], list[NetworkPiece]]
 
 _READ = (  # written out: a network may hold thousands of ports, and every boot reads some
     'SELECT "port"."id", "mac_address", "device_id", "security_groups", "port_security_enabled", "network_id", '
     '"project_id", "dns_name", "allowed_address_pairs", "extra_dhcp_opts", "qos_policy_id", "admin_state_up", '
+    '"device_owner", '
     '(SELECT "hostname" FROM "instance" WHERE "uuid" = "device_id"), '
     'COALESCE((SELECT {{joined}}("ip_address", \',\') FROM (SELECT "ip_address" FROM "fixed_address" '
     'WHERE "port_id" = "port"."id" ORDER BY "id") AS "own"), \'\'), {host} FROM "port" '
@@ -77,6 +81,7 @@ class _Row(NamedTuple):
     options: str  # JSON
     policy_id: str | None
     is_up: int
+    owner: str
     hostname: str | None  # of its server
     addresses: str  # with commas between them
     host: str  # where it is bound
@@ -283,6 +288,10 @@ class _Ports:
             hostname=guest_name(row.hostname or ""),
         )
 
+    def _rules(self, row: _Row, groups: list[str]) -> tuple[Rule, ...]:
+        """Return a port's rules. A load balancer filters its own traffic, so it needs no security group."""
+        return _ALLOW_ALL if row.owner == BALANCER and not groups else self._compiler.rules(groups)
+
     def _build(self, row: _Row, network: NetworkRow, subnets: list[SubnetRow]) -> Port:
         groups = self._groups.get(row.id)
         return Port(
@@ -294,7 +303,7 @@ class _Ports:
             addresses=fixed_ips.describe(row.addresses.split(","), network, subnets),
             mtu=network.mtu,
             port_security=bool(row.secured),
-            rules=self._compiler.rules(groups) if row.secured and groups is not None else (),
+            rules=self._rules(row, groups) if row.secured and groups is not None else (),
             hostname=guest_name(row.hostname or ""),
             stateful=self._compiler.is_stateful(groups or []),
             pairs=_pairs(row),

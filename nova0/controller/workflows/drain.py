@@ -1,4 +1,4 @@
-"""Moves the servers and the volumes off a disabled host, one at a time."""
+"""Moves the servers, volumes and load balancers off a disabled host, one at a time."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ from nova0.controller.conductor.workflow import Progress, Result, Workflow
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, MigrationRow
 from nova0.controller.db.operation_tables import UNDER_WAY, OperationRow
 from nova0.controller.errors import ApiError, NotFound
+from nova0.controller.hosts import balancers
 from nova0.controller.servers import instances
 from nova0.controller.volume import work
 from nova0.controller.volume.scheduler import takeover
@@ -26,6 +27,7 @@ from nova0.controller.volume.tables import VolumeRow
 from nova0.objects.states import VmState
 
 BUSY_TIMEOUT_S = 3600.0  # The limit on waiting for a task that someone else started on a server.
+BALANCER_TIMEOUT_S = 120.0
 _REMEDIES = {  # Only the server's user can decide how to leave these states.
     VmState.RESIZED: "VERIFY_RESIZE: run `nova0 resize --confirm` or `--revert`",
     VmState.RESCUED: "RESCUE: run `nova0 unrescue`",
@@ -92,10 +94,14 @@ class Drain(Workflow[DrainState]):
             VolumeRow.where("host = ? ORDER BY created_at DESC", host), key=lambda one: one.is_migration_target
         )
         found += [Result(kind="volume", id=one.id, name=one.name or one.id) for one in volumes]
+        for names in balancers.NAMES.each(host):
+            found += [Result(kind="load balancer", id=id, name=name) for id, name in names.items()]
         return [one for one in found if one.id not in tried]
 
     def _move_current(self, current: Result) -> Iterator[bool]:
-        advance = self._advance_server if current.kind == "server" else self._advance_volume
+        advance = {"server": self._advance_server, "volume": self._advance_volume}.get(
+            current.kind, self._advance_balancer
+        )
         try:
             while (outcome := advance(current.id)) is None:
                 yield False
@@ -176,6 +182,14 @@ class Drain(Workflow[DrainState]):
             self.write(lambda: self._hand_over((self.state.label, str(volume.backend))))
         else:
             self._start(volume_actions.migrate, id)
+        return None
+
+    def _advance_balancer(self, id: str) -> Outcome:
+        alive = self.context.liveness.alive()
+        if host := self.context.store.write(lambda: balancers.DRAIN.one(id, self.state.label, alive)):
+            return "moved", host
+        if self.state.waited_s > BALANCER_TIMEOUT_S:
+            raise Failed("its new host has not started the load balancer: see `nova0 doctor`")
         return None
 
     def _hand_over(self, place: takeover.Place) -> None:

@@ -116,7 +116,7 @@ def _target(row: FloatingIpRow, port: PortRow, fixed_ip: str | None) -> Held:
         why = f"has device owner {port.device_owner} and cannot have a floating IP"
     elif not held:
         why = f"does not have {fixed_ip} as an IPv4 fixed_ip_address" if fixed_ip else "has no fixed IPv4 addresses"
-    elif len(held) > 1:
+    elif len(held) > 1 and port.device_owner != router_ports.BALANCER:  # Its first address is the VIP.
         why = "has multiple fixed IPv4 addresses. Must provide a specific IPv4 address when assigning a floating IP"
     else:
         return held[0]

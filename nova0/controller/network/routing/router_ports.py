@@ -12,6 +12,8 @@ from nova0.controller.network import addresses, allocation
 
 INTERFACE, GATEWAY, FLOATING = "network:router_interface", "network:router_gateway", "network:floatingip"
 OWNERS = (INTERFACE, GATEWAY, FLOATING)
+VPN, BALANCER = "network:vpn", "network:load_balancer"
+_DEVICES = {VPN: "VPN", BALANCER: "load balancer"}
 NO_PROJECT = ""  # of those on external networks, as in Neutron: only admins see them, and no quota counts them
 _HELD = (
     'SELECT "port_id", "subnet_id", "ip_address", "cidr", "gateway_ip" FROM "fixed_address" '
@@ -94,7 +96,7 @@ def is_as_asked(port_id: str | None, fixed: list[dict[str, str]]) -> bool:
 
 def check_delete(row: PortRow) -> None:
     """Through the API of ports. ApiError 409 for one of these."""
-    if row.device_owner in OWNERS:
+    if row.device_owner in (*OWNERS, BALANCER):
         raise errors.Conflict(
             f"Port {row.id} cannot be deleted directly via the port API: has device owner {row.device_owner}.",
             "ServicePortInUse",
@@ -109,3 +111,19 @@ def check_update(row: PortRow, item: dict[str, Any]) -> None:
         if not same:
             message = f"{key}: port {row.id} cannot be changed via the port API: has device owner {row.device_owner}."
             raise errors.Conflict(message, "ServicePortInUse")
+
+
+def check_device_update(port: PortRow, item: dict[str, Any]) -> None:
+    """Raise Conflict if an update would change the device or the addresses of a VPN's or load balancer's port."""
+    if port.device_owner not in _DEVICES:
+        return
+    changed = [
+        key
+        for key in ("device_id", "device_owner", "mac_address")
+        if item.get(key, getattr(port, key)) != getattr(port, key)
+    ]
+    if "fixed_ips" in item and not is_as_asked(port.id, item["fixed_ips"]):
+        changed.append("fixed_ips")
+    if changed:
+        device = f"{_DEVICES[port.device_owner]} {port.device_id}"
+        raise errors.Conflict(f"{changed[0]}: port {port.id} is in use by {device}.", "ServicePortInUse")

@@ -69,7 +69,7 @@ def remove(caller: Caller) -> None:
     """Delete the network of the LAN and the routers that nova0 created for it. Raise Conflict while it is in use."""
 
     def transaction() -> list[str]:
-        network, affected = _required(caller.project_id).network, []
+        network, affected = required(caller.project_id).network, []
         attached = PortRow.where("network_id = ? AND substr(device_owner, 1, 8) = 'compute:'", network.id)
         if count := len(attached) + len(FloatingIpRow.where("network_id = ? AND router_id IS NOT NULL", network.id)):
             raise Conflict(f"LAN addresses are still in use ({count}). Run `nova0 expose SERVER --lan --rm` first.")
@@ -95,7 +95,7 @@ def connect(caller: Caller, server_id: str) -> str | None:
 
     def transaction() -> tuple[str | None, list[str]]:
         server = _changeable(caller, server_id)
-        found, address = _required(server.project_id), None
+        found, address = required(server.project_id), None
         if server.vm_state == VmState.BUILDING:
             server_ports.allocate(server, server.spec.requested_networks)
         ports = server_ports.rows_of(server.uuid)
@@ -104,7 +104,7 @@ def connect(caller: Caller, server_id: str) -> str | None:
             server_actions.begin_task(ATTACH.name, ATTACH, server.uuid, caller.context, {"net_id": found.network.id})
             port = next(one for one in server_ports.rows_of(server.uuid) if one.network_id == found.network.id)
         elif port is None:
-            port, address = _add_floating_ip(caller, ports, found.network, liveness)
+            port, address = add_floating_ip(caller, ports, found.network, liveness)
         affected = [one.network_id for one in ports]
         for subnet in found.subnets if port.port_security_enabled else ():
             affected += server_firewall.allow(port, RULE_PURPOSE, direction="ingress", remote_ip_prefix=subnet.cidr)
@@ -121,7 +121,7 @@ def disconnect(caller: Caller, server_id: str) -> None:
 
     def transaction() -> list[str]:
         server = _changeable(caller, server_id)
-        network, ports = _required(server.project_id).network, server_ports.rows_of(server.uuid)
+        network, ports = required(server.project_id).network, server_ports.rows_of(server.uuid)
         leading = floating.leading_to([one.id for one in ports])
         floating_ips = [one for one in leading if one.network_id == network.id and one.port_id]
         attached = [one for one in ports if one.network_id == network.id]
@@ -143,7 +143,7 @@ def _notify(caller: Caller, server_id: str, network_ids: list[str]) -> None:
     caller.services.guests.update_metadata(server_id)
 
 
-def _required(project_id: str) -> lan.Lan:
+def required(project_id: str) -> lan.Lan:
     if (found := lan.find(project_id)) is None:
         raise NotFound(NOT_SET_UP)
     return found
@@ -204,7 +204,7 @@ def _add_subnet(caller: Caller, network: NetworkRow, name: str, cidr: str, pools
     subnets.insert(caller, spec)
 
 
-def _add_floating_ip(
+def add_floating_ip(
     caller: Caller, ports: list[PortRow], network: NetworkRow, liveness: Liveness
 ) -> tuple[PortRow, str]:
     """Return the port that has a floating IP on the network, and that address. Allocate one if there is none."""

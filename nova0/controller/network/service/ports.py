@@ -19,7 +19,6 @@ from nova0.controller.network.service import access, networks, port_checks, qos_
 from nova0.controller.network.service.arguments import Precondition, or_default, unconditional
 from nova0.controller.network.service.host_updates import notify_hosts
 from nova0.controller.network.service.port_specs import PortChanges, PortSpec
-from nova0.controller.network.wireguard import vpns
 
 MAX_FIXED_IPS = 5  # Neutron's default max_fixed_ips_per_port.
 _EXTRAS = {"allowed_address_pairs", "extra_dhcp_opts", "dns_name", "qos_policy_id"}
@@ -138,7 +137,7 @@ def update(caller: Caller, id: str, spec: PortChanges, *, precondition: Precondi
             structs.replace(spec, mac_address=allocation.new_mac(row.network_id)) if spec.mac_address == "" else spec
         )
         router_ports.check_update(row, changes.given())
-        vpns.check_update(row, changes.given())
+        router_ports.check_device_update(row, changes.given())
         before = list(row.security_groups)
         port_checks.check_admin_attributes(caller, changes)
         port_checks.check_attached(row, changes)
@@ -196,7 +195,7 @@ def _apply(caller: Caller, row: PortRow, spec: PortChanges) -> None:
     groups = or_default(spec.security_groups, row.security_groups)
     row.security_groups = port_checks.groups_for(caller, row.project_id, groups, row.port_security_enabled)
     _apply_extras(caller, network, row, spec)
-    if spec.fixed_ips is not None and row.device_owner not in router_ports.OWNERS:
+    if spec.fixed_ips is not None and row.device_owner not in (*router_ports.OWNERS, router_ports.BALANCER):
         _readdress(row, spec.fixed_ips)
     elif other_mac and any(map(ipv6.is_automatic, allocation.subnets_of(row.network_id))):
         _readdress(row, [{"ip_address": one.ip_address} for one in _fixed(row.id)])

@@ -22,9 +22,8 @@ from nova0.controller.network.wireguard.tables import VpnClientRow, VpnRow
 from nova0.controller.scheduler import network_needs as needs
 from nova0.objects.host import MOST_VPN_CLIENTS, MOST_VPNS, VpnClient, VpnState, VpnView
 
-OWNER = "network:vpn"
+OWNER = router_ports.VPN
 CLIENT_RANGES = (IPv4Network("100.127.255.0/24"), IPv4Network("198.19.255.0/24"))  # that few people have at home
-_FIXED = ("device_id", "device_owner", "mac_address")
 
 declare(
     [
@@ -127,17 +126,6 @@ def forget_host(host: str) -> None:
     """Its VPNs end: their keys were there alone."""
     for row in VpnRow.where("host = ?", host):
         remove(row)
-
-
-def check_update(port: PortRow, item: dict[str, Any]) -> None:
-    """Through the API of ports. ApiError 409 for what makes it a VPN's; its groups are the project's to change."""
-    if port.device_owner != OWNER:
-        return
-    changed = [key for key in _FIXED if item.get(key, getattr(port, key)) != getattr(port, key)]
-    if "fixed_ips" in item and not router_ports.is_as_asked(port.id, item["fixed_ips"]):
-        changed.append("fixed_ips")
-    if changed:
-        raise errors.Conflict(f"{changed[0]}: port {port.id} is in use by VPN {port.device_id}.", "ServicePortInUse")
 
 
 def add_client(row: VpnRow, name: str, public_key: str) -> VpnClientRow:

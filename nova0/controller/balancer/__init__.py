@@ -1,0 +1,1 @@
+"""The load balancer service. DESIGN.md describes it."""

@@ -1,0 +1,192 @@
+"""The entry points for load balancers and their parts.
+
+One function serves all kinds. Most take a function that formats the result inside the same transaction.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any, TypeVar
+
+from nova0.controller.balancer import addresses, certificates, placement, profiles, quotas, settings
+from nova0.controller.balancer.change import Change, objects, own_values
+from nova0.controller.balancer.consistency import endpoint
+from nova0.controller.balancer.kinds import BALANCER, LISTENER, MEMBER, POOL, Kind
+from nova0.controller.balancer.settings import Values
+from nova0.controller.balancer.tables import BalancerRow
+from nova0.controller.balancer.tree import Node, Part, Tree, begin_revision, find
+from nova0.controller.caller import Caller
+from nova0.controller.db.store import Topic, notify
+from nova0.controller.errors import BadRequest, Conflict, Forbidden
+from nova0.controller.network import balancer_ports
+from nova0.controller.network.service import access
+
+T = TypeVar("T")
+Format = Callable[[Tree, Node], T]
+
+
+def visible(
+    caller: Caller, kind: Kind, format: Format[T], *, parent_id: str = "", project_id: str = "", balancer_id: str = ""
+) -> list[T]:
+    """Return the resources of a kind, the oldest first. By default, an administrator gets those of all projects."""
+    caller = kind.authorize(caller, "GET")
+    if project_id and not caller.context.can_see(project_id):
+        raise Forbidden("project_id: only an administrator can list the resources of another project.")
+    owner = project_id if caller.context.is_admin else caller.project_id
+
+    def transaction() -> list[T]:
+        if kind.parent and parent_id:
+            tree = find(caller, kind.parent, parent_id)
+            return [format(tree, one) for one in tree.children(tree.node(parent_id), kind)]
+        found: list[tuple[float, T]] = []
+        for tree in map(
+            Tree, BalancerRow.where("? IN ('', project_id) AND ? IN ('', id) ORDER BY id", owner, balancer_id)
+        ):
+            nodes: Sequence[Node] = [tree.row] if kind is BALANCER else tree.all(kind)
+            found += [(one.created_at, format(tree, one)) for one in nodes]
+        return [one for _, one in sorted(found, key=lambda pair: pair[0])]
+
+    return caller.store.read(transaction)
+
+
+def get(caller: Caller, kind: Kind, id: str, format: Format[T], parent_id: str = "") -> T:
+    caller = kind.authorize(caller, "GET", "/<id>")
+    return caller.store.read(lambda: format(tree := find(caller, kind, id, parent_id), tree.node(id)))
+
+
+def create(caller: Caller, kind: Kind, values: Values, format: Format[T], parent_id: str = "") -> T:
+    """Create a resource with all that is nested in it. Without `parent_id`, the values name the parent."""
+    caller = kind.authorize(caller, "POST")
+    sealed = certificates.read(caller, values)
+
+    def transaction(caller: Caller) -> T:
+        node: Node
+        if kind.parent is None:
+            change = insert(caller, values)
+            node = change.tree.row
+        else:
+            change, node = _insert_part(caller, kind, kind.parent, dict(values), parent_id)
+        change.commit(sealed)
+        return format(change.tree, node)
+
+    return caller.atomic(transaction)
+
+
+def update(caller: Caller, kind: Kind, id: str, changes: Values, format: Format[T], parent_id: str = "") -> T:
+    caller = kind.authorize(caller, "PUT", "/<id>")
+    sealed = certificates.read(caller, changes)
+
+    def transaction(caller: Caller) -> T:
+        change = Change(caller, tree := find(caller, kind, id, parent_id))
+        if kind is BALANCER:
+            own, of_port = _split(changes, "vip_qos_policy_id", "vip_sg_ids")
+            tree.row.settings = kind.merge(tree.row.settings, own)
+            addresses.update_vip_port(caller, tree.row, of_port)
+        else:
+            change.update(tree.parts[id], changes)
+        change.commit(sealed)
+        return format(tree, tree.node(id))
+
+    return caller.atomic(transaction)
+
+
+def delete(caller: Caller, kind: Kind, id: str, parent_id: str = "", *, cascade: bool = False) -> None:
+    """Delete a resource with its children. A load balancer that has any needs `cascade`."""
+
+    def transaction(caller: Caller) -> None:
+        tree = find(caller, kind, id, parent_id)
+        if kind is not BALANCER:
+            change = Change(caller, tree)
+            change.remove(tree.parts[id])
+            change.commit()
+            return
+        if tree.parts and not cascade:
+            raise BadRequest(f"Load balancer {id} has listeners or pools. Delete them first, or use cascade.")
+        addresses.close_firewalls(tree.row, tree.parts.values())
+        for port in balancer_ports.of(id):
+            balancer_ports.release(port)
+        certificates.delete(id)
+        Part.delete().where(Part.balancer_id == id).execute()
+        tree.row.delete_instance()
+        notify(Topic.BALANCERS, tree.row.host)
+
+    kind.authorize(caller, "DELETE", "/<id>").atomic(transaction)
+
+
+def purge(caller: Caller, id: str) -> None:
+    delete(caller, BALANCER, id, cascade=True)
+
+
+def replace_members(caller: Caller, pool_id: str, members: Any, *, additive_only: bool = False) -> None:
+    """Make these the members of a pool. A member whose address and port are among them keeps its ID."""
+    caller = MEMBER.authorize(caller, "PUT")
+    given = [own_values(MEMBER, one) for one in objects("members", members)]
+    wanted = {endpoint(MEMBER.parse(one)): one for one in given}
+    if len(wanted) < len(given):
+        raise BadRequest("members: two members have the same address and port.")
+
+    def transaction(caller: Caller) -> None:
+        change = Change(caller, tree := find(caller, POOL, pool_id))
+        pool = tree.parts[pool_id]
+        current = {endpoint(one.settings): one for one in tree.children(pool, MEMBER)}
+        for key in () if additive_only else current.keys() - wanted.keys():
+            change.remove(current[key])
+        for key, values in wanted.items():
+            if key in current:  # As in Octavia, only these three attributes return to their defaults.
+                changes = dict.fromkeys(("admin_state_up", "weight", "backup")) | values
+                change.update(current[key], {name: one for name, one in changes.items() if name not in MEMBER.fixed})
+            else:
+                change.add(MEMBER, pool, values)
+        change.commit()
+
+    caller.atomic(transaction)
+
+
+def failover(caller: Caller, id: str) -> None:
+    """Move a load balancer to another host. If there is none, its host applies the configuration again."""
+
+    def transaction(caller: Caller) -> None:
+        row, hosts = find(caller, BALANCER, id).row, placement.alive(caller)
+        begin_revision(row)
+        try:
+            placement.place(row, hosts - {row.host})
+        except placement.NoHost:
+            placement.place(row, hosts)
+
+    BALANCER.authorize(caller, "PUT", "/<id>/failover", "admin").atomic(transaction)
+
+
+def insert(caller: Caller, values: Values) -> Change:
+    """Create a load balancer inside `Caller.atomic`, and return the change, which the caller must commit."""
+    own, of_port = _split(values, *settings.VipPort.__struct_fields__)
+    project_id = access.owner(caller, of_port.get("project_id"), of_port.get("tenant_id"))
+    row = BalancerRow.create(project_id=project_id, settings=BALANCER.parse(own_values(BALANCER, own)))
+    quotas.check(project_id, [BALANCER])
+    profiles.check_selected(row.settings)
+    addresses.allocate_vips(caller, row, of_port.get("vip_port_id"))
+    addresses.update_vip_port(caller, row, {key: value for key, value in of_port.items() if value})
+    change = Change(caller, Tree(row))
+    change.add_nested(BALANCER, row, values)
+    return change
+
+
+def _split(values: Values, *names: str) -> tuple[Values, Values]:
+    """Return the values without these attributes of the VIP port, and the validated ones among those attributes."""
+    given = {name: values[name] for name in names if name in values}
+    checked = settings.parse(settings.VipPort, BALANCER.title, given)
+    return {key: one for key, one in values.items() if key not in given}, {name: checked[name] for name in given}
+
+
+def _insert_part(caller: Caller, kind: Kind, parent: Kind, values: Values, parent_id: str) -> tuple[Change, Part]:
+    parent_id = parent_id or str(values.pop(f"{parent.name}_id", None) or "")
+    listener_id = str(values.pop("listener_id", None) or "") if kind is POOL else ""
+    if not (parent_id or listener_id):
+        raise BadRequest(f"Invalid {kind.title}: specify {parent.name}_id{' or listener_id' if kind is POOL else ''}.")
+    tree = find(caller, LISTENER, listener_id, parent_id) if listener_id else find(caller, parent, parent_id)
+    change = Change(caller, tree)
+    part = change.add(kind, tree.node(parent_id or tree.row.id), values)
+    if listener_id:
+        if other := tree.parts[listener_id].settings["default_pool_id"]:
+            raise Conflict(f"Listener {listener_id} already has the default pool {other}.")
+        change.update(tree.parts[listener_id], {"default_pool_id": part.id})
+    return change, part

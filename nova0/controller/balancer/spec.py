@@ -1,0 +1,43 @@
+"""Declares the load balancer service."""
+
+from nova0.controller.specs.model import Api, Catalog, Cells, Check, Events, Mount, Owned, Quota, ServiceSpec
+
+SPEC = ServiceSpec(
+    name="balancer",
+    layer=75,
+    loaded_for=("balancer",),
+    apis=(
+        Api(
+            "load-balancer",
+            (
+                Mount("/load-balancer/v2", ("api.balancer",)),
+                Mount("/load-balancer/v2.0", ("api.balancer",)),
+                Mount("/load-balancer", ("api.versions.balancer",), is_stateless=True),
+            ),
+            error_body="api.error_bodies:balancer_shape",
+            port=9876,
+            assumes_json=True,
+            cell_versions="api.versions.balancer:of_cell",
+        ),
+    ),
+    catalog=(Catalog("load-balancer", "octavia", "/load-balancer", is_fallback=True),),
+    tables=("balancer.tables",),
+    quotas=(
+        Quota("lb_loadbalancer", 20, "Maximum load balancers per project. -1: no limit."),
+        *(Quota(f"lb_{kind}", -1) for kind in ("listener", "pool", "member", "healthmonitor", "l7policy", "l7rule")),
+    ),
+    events=(Events("balancers"),),
+    checks=(Check("balancers", "balancer.statuses:issues"),),
+    hooks={
+        "balancer_revisions": "balancer.host_views:revisions",
+        "balancer_view": "balancer.host_views:view",
+        "balancer_report": "balancer.reports:record",
+        "balancer_repairs": "balancer.placement:repairs",
+        "balancer_names": "balancer.placement:names_on",
+        "balancer_drain": "balancer.placement:drain",
+    },
+    cells=Cells.PER_SITE,
+    owned=(Owned("load balancers", "balancer", "balancer.service:purge", quota="lb_loadbalancer"),),
+    sealed=("balancer_certificate",),
+    parts=("balancer_part",),
+)

@@ -1,0 +1,135 @@
+"""Load balancers follow the reports and the failures of their hosts."""
+
+import json
+
+import pytest
+
+from nova0.controller.balancer import reports
+from nova0.controller.hosts import balancers as takeover
+from nova0.objects.network.balancers import BalancerState, Statistics
+from tests.operations import balancers
+from tests.operations.test_workflows import ended, start
+from tests.operations.world import CONTROLLER, HOSTS
+from tests.waiting import wait_until
+
+api, admin = balancers.api, balancers.admin
+
+
+def report(api, made, host=None, **values):
+    [(revision, own)] = api.world.sql("SELECT revision, host FROM balancer WHERE id = ?", made["id"])
+    state = BalancerState(**({"id": made["id"], "revision": revision} | values))
+    api.world.store.write(lambda: reports.record(host or own, [state]))
+
+
+def bindings(world, made):
+    return {
+        host: bool(active)
+        for host, active in world.sql("SELECT host, active FROM port_binding WHERE port_id = ?", made["vip_port_id"])
+    }
+
+
+def test_the_operating_status_comes_from_the_health_checks_of_its_own_host(api):
+    made = api.create()
+    ids = [one["id"] for one in made["pools"][0]["members"]]
+    for healthy, expected in [((True, False), "DEGRADED"), ((False, False), "ERROR"), ((True, True), "ONLINE")]:
+        report(api, made, healthy=dict(zip(ids, healthy, strict=True)))
+        tree = api("GET", f"loadbalancers/{made['id']}/status")["loadbalancer"]
+        [pool] = tree["listeners"][0]["pools"]
+        assert {one["operating_status"] for one in (tree, tree["listeners"][0], pool)} == {expected}
+        assert tuple(one["operating_status"] == "ONLINE" for one in pool["members"]) == healthy
+    report(api, made, "another", error="forged")
+    report(api, made, revision=1, healthy=dict.fromkeys(ids, False))
+    assert api.show(made)["operating_status"] == "ONLINE"
+
+
+def test_a_failed_load_balancer_shows_the_cause_and_can_be_fixed(api, admin):
+    report(api, made := api.create(), error="no such cipher")
+    api.wait(made, provisioning_status="ERROR", fault="no such cipher", host=None)
+    assert "no such cipher" in admin.request("GET", "/nova0/v1/health-issues").text
+    api("PUT", f"listeners/{made['listeners'][0]['id']}", listener={"connection_limit": 5})
+    api.wait(made, fault=None, operating_status="ONLINE")
+
+
+@pytest.mark.postgresql
+def test_statistics_survive_a_restart_of_the_counters(api):
+    made = api.create()
+    id = made["listeners"][0]["id"]
+    for since, count, total in [(1, 10, 10), (1, 15, 15), (1, 15, 15), (2, 4, 19)]:
+        report(api, made, counted_since=since, statistics={id: Statistics(bytes_in=count, active_connections=count)})
+        shown = api("GET", f"listeners/{id}/stats")
+        assert (shown["bytes_in"], shown["active_connections"]) == (total, count)
+        assert api("GET", f"loadbalancers/{made['id']}/stats") == shown
+
+
+@pytest.mark.postgresql
+def test_another_host_takes_over_as_soon_as_one_is_available(api, world):
+    world.only("lab1")
+    made = api.create()
+    world.kill("lab1")
+    assert "no other host" in api.wait(made, operating_status="ERROR")["fault"]
+    world.only("lab1", "lab2")
+    world.machines[CONTROLLER].move_balancers()
+    api.wait(made, operating_status="ONLINE", fault=None)
+    assert bindings(world, made) == {"lab2": True} and api.view(made).listeners
+    world.heal()
+    assert world.machines[CONTROLLER].move_balancers() == 0 and api.host(made) == "lab2"
+
+
+def test_a_host_that_has_not_reported_yet_gets_a_grace_period(api, world, monkeypatch):
+    made, liveness = api.create(), world.machines[CONTROLLER].liveness
+    others = [one for one in liveness.all() if one.host != api.host(made)]
+    monkeypatch.setattr(liveness, "all", lambda: others)
+    assert takeover.replace_lost_hosts(world.store, liveness, 1) == 0
+    assert takeover.replace_lost_hosts(world.store, liveness, takeover.RESTART_GRACE_S + 1) == 1
+
+
+def test_a_drain_moves_it_or_says_that_it_remains(api, world):
+    world.only("lab1")
+    made = api.create(name="web")
+    assert "1 load balancer remains" in json.dumps(ended(world, start(world, "drain", {"host": "lab1"})))
+    world.only("lab2")
+    [result] = ended(world, start(world, "drain", {"host": "lab1"}))["results"]
+    assert (result["name"], result["outcome"], result["location"]) == ("web", "moved", "lab2")
+    assert api.show(made)["provisioning_status"] == "ACTIVE"
+    wait_until(lambda: not world.machines["lab1"].balancers._running)
+
+
+def test_without_haproxy_the_refusal_says_what_to_install(api, world, monkeypatch):
+    for is_installed in (False, True):
+        for host in HOSTS:
+            monkeypatch.setattr(world.machines[host].resources, "_runs_balancers", lambda value=is_installed: value)
+            world.machines[host].resources.report()
+        if not is_installed:
+            api.refused(
+                409, "apt install haproxy", "POST", "loadbalancers", loadbalancer={"vip_network_id": world.network}
+            )
+    api.create()
+
+
+def test_a_flavor_sets_the_threads_and_a_standby_that_takes_over(api, admin, world):
+    values = {"name": "big", "provider_name": "nova0", "flavor_data": '{"compute_flavor": "1"}'}
+    admin.refused(400, "compute_flavor", "POST", "flavorprofiles", flavorprofile=values)
+    values["flavor_data"] = json.dumps({"threads": 2, "loadbalancer_topology": "ACTIVE_STANDBY"})
+    profile = admin("POST", "flavorprofiles", flavorprofile=values)
+    flavor = admin("POST", "flavors", flavor={"name": "big", "flavor_profile_id": profile["id"]})
+    made = api.create(flavor_id=flavor["id"])
+    [standby] = (host for host, is_active in bindings(world, made).items() if not is_active)
+    admin("PUT", f"loadbalancers/{made['id']}/failover")
+    assert api.host(made) == standby and api.view(made).threads == 2 and len(bindings(world, made)) == 2
+    admin.refused(409, made["id"], "DELETE", f"flavors/{flavor['id']}")
+    admin.refused(409, flavor["id"], "PUT", f"flavorprofiles/{profile['id']}", flavorprofile={"flavor_data": "{}"})
+    admin("PUT", f"flavors/{flavor['id']}", flavor={"enabled": False})
+    api.refused(400, "disabled", "POST", "loadbalancers", loadbalancer={"flavor_id": flavor["id"]})
+
+
+def test_a_load_balancer_stays_in_its_availability_zone(api, admin):
+    aggregate = admin("POST", "/v2.1/os-aggregates", aggregate={"name": "east", "availability_zone": "east"})
+    admin("POST", f"/v2.1/os-aggregates/{aggregate['id']}/action", add_host={"host": "lab2"})
+    values = {"name": "east", "provider_name": "nova0", "availability_zone_data": '{"compute_zone": "east"}'}
+    profile = admin("POST", "availabilityzoneprofiles", availability_zone_profile=values)
+    admin(
+        "POST", "availabilityzones", availability_zone={"name": "east", "availability_zone_profile_id": profile["id"]}
+    )
+    made = api.create(availability_zone="east")
+    admin("PUT", f"loadbalancers/{made['id']}/failover")
+    assert admin.wait(made)["host"] == "lab2"
