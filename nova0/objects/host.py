@@ -184,6 +184,7 @@ class HostState(msgspec.Struct, kw_only=True):
     address: AddressOrNone = ""  # its own address as peers see it
     tunnel_address: AddressOrNone = ""  # where it takes VXLAN: one machine's address, or ""
     ranges: Annotated[list[Cidr4], Meta(max_length=MOST)] = []  # the IPv4 networks that the machine itself is on
+    ipv4_addresses: Annotated[list[Ipv4], Meta(max_length=MOST)] = []  # Load balancers may not reach these.
     ipv6_addresses: Annotated[list[Cidr6], Meta(max_length=MOST)] = []  # These have global scope.
     underlay: UnderlayEnd | None = None  # None: its tunnels are clear text
     carries: Carries = Carries()

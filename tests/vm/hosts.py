@@ -11,6 +11,7 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
+from nova0.host.network.balancers import slots
 from nova0.host.network.dnsmasq import Dhcp
 from nova0.host.virt.libvirt.driver import LibvirtDriver
 from nova0.host.virt.libvirt.own_daemon import OwnDaemon
@@ -129,5 +130,7 @@ class Host:
         for pid in [*inside, *run("ip", "netns", "pids", self.namespace, check=False).split()]:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(int(pid), 9)
+        for slot in slots.owned_by(self.state_dir / "networks").values():
+            slot.release()
         subprocess.run(["ip", "netns", "del", self.namespace], check=False)
         shutil.rmtree(self.state_dir, ignore_errors=True)

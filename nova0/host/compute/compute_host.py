@@ -183,6 +183,7 @@ class ComputeHost:
             guest_nat=CONF.guest_nat,
             notes=self.notes,
             ranges=network_driver.ranges,
+            ipv4_addresses=network_driver.ipv4_addresses,
             ipv6_addresses=network_driver.ipv6_addresses,
             underlay=lambda: network_driver.underlay.end if network_driver.underlay else None,
             carries=network_driver.carries,

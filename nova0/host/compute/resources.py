@@ -107,7 +107,9 @@ class Resources:
         ipv6_addresses: Callable[[], list[str]] = list,
         templates_mb: Callable[[], int] = int,
         runs_balancers: Callable[[], bool] = bool,
+        ipv4_addresses: Callable[[], list[str]] = list,
     ) -> None:
+        self._ipv4_addresses = ipv4_addresses
         self._ipv6_addresses, self._templates_mb, self._runs_balancers = ipv6_addresses, templates_mb, runs_balancers
         self._ranges, self._underlay, self._carries, self._pools = ranges, underlay, carries, pools
         self._driver, self._conductor, self._guest_nat = driver, conductor, guest_nat
@@ -151,6 +153,7 @@ class Resources:
             address=measured.address or self._address,
             tunnel_address=measured.tunnel_address or self._tunnel_address,
             ranges=measured.ranges or self._ranges()[:MOST],
+            ipv4_addresses=self._ipv4_addresses()[:MOST],
             ipv6_addresses=self._ipv6_addresses()[:MOST],
             underlay=self._underlay(),
             reserved_memory_mb=measured.reserved_memory_mb or CONF.reserved_host_memory_mb,

@@ -107,8 +107,7 @@ class Balancers:
             self._soon(self._report)
 
     def _start(self, balancer_id: str) -> None:
-        wake = Event()
-        self._running[balancer_id] = self._networks.driver.balancer(balancer_id, wake.set), wake
+        self._running[balancer_id] = self._networks.driver.balancer(balancer_id), Event()
         self._greenlets.spawn(self._run, balancer_id)
 
     def _is_wanted(self, balancer_id: str) -> bool:

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from nova0.host.network import compat, links
-from nova0.host.network.dnsmasq import Dhcp
+from nova0.host.network.dnsmasq import Dhcp, Place
 from nova0.host.network.firewall import namespaces, nft
 from nova0.host.network.kernel_events import KernelEvents
 from nova0.host.network.namespace import Namespace, settle
@@ -74,6 +74,10 @@ class Namespaces:
     def make(self, id_: str) -> Namespace:
         """Raises OSError."""
         return self._hold(id_, Namespace.made())
+
+    def keep(self, id_: str) -> None:
+        """Run a dnsmasq that serves nothing in a namespace, so that it outlives this process. Raise NetworkError."""
+        Dhcp(self.host, self.directory / id_).keep(Place.of(self.held[id_].path, self.held[id_].identity, 0))
 
     def changed(self) -> tuple[set[str], set[str]]:
         """Those whose rules, and those whose devices, changed since this was asked last."""

@@ -241,9 +241,9 @@ def entering(inside: str) -> list[str]:
 
 
 def change_where_possible(host: str, program: str, lines: list[str], inside: str = "") -> None:
-    """The same for clean-up, where what is already gone is no error."""
+    """The same for clean-up, where what is already gone is no error. `program` can include options."""
     if lines:
-        command = [*entering(inside), program, "-force", "-batch", "-"]
+        command = [*entering(inside), *program.split(), "-force", "-batch", "-"]
         programs.run(command, _batch(host, "cleaning up", lines), env=ENVIRONMENT)
 
 

@@ -19,6 +19,8 @@ import msgspec
 from gevent.lock import RLock
 
 from nova0.host.network import forwarding, host_dns, links, requirements, shaping
+from nova0.host.network.balancers import slots
+from nova0.host.network.balancers.driver import Balancer
 from nova0.host.network.bridge import same_network
 from nova0.host.network.builder import Builder
 from nova0.host.network.dnsmasq import Dhcp
@@ -166,7 +168,35 @@ class LinuxNetworkDriver(Builder):
         return {vpn.network_id for vpn in self._vpns.views.values()}
 
     def runs_balancers(self) -> bool:
-        return False
+        return shutil.which("haproxy", path=requirements.PATH) is not None
+
+    def balancer_ids(self) -> list[str]:
+        return list(slots.owned_by(self.directory))
+
+    def balancer(self, balancer_id: str) -> Balancer:
+        from nova0.host.network.balancers.interfaces import HostNetworks
+        from nova0.host.network.balancers.linux import LinuxBalancer
+
+        networks = HostNetworks(
+            host=self.host,
+            cluster_id=self.cluster_id,
+            directory=self.directory,
+            views=self._views,
+            lock=self._lock,
+            plug=self.plug,
+            announce=self._segments.announce,
+            host_addresses=self._host_addresses,
+        )
+        return LinuxBalancer(balancer_id, networks, slots.owned_by(self.directory).get(balancer_id))
+
+    def _host_addresses(self) -> frozenset[str]:
+        """Return the addresses of this machine, and the mesh addresses of the others."""
+        own = (one.partition("/")[0] for device in self._seen.others for one in device.addresses | device.global_ipv6)
+        return self._members.union(own)
+
+    def ipv4_addresses(self) -> list[str]:
+        own = (one for device in self._seen.others for one in device.addresses if not one.startswith("127."))
+        return sorted(ipv4_of(one.partition("/")[0] for one in own))
 
     def ranges(self) -> list[str]:
         return sorted({str(lan.own.network) for lan in devices.lans(self._seen)})
@@ -332,6 +362,9 @@ class LinuxNetworkDriver(Builder):
         appears to use it."""
         with self._lock:
             self._vpns.apply([])
+            balancers = slots.owned_by(self.directory)
+            for slot in balancers.values():
+                slot.release()
             underlay = self._sweep_underlay()
             here = [d for d in links.devices(self.host, self.cluster_id).values() if d.kind != "physical"]
             self._seen = links.look(self.host, self.cluster_id)
@@ -343,6 +376,7 @@ class LinuxNetworkDriver(Builder):
             removed = [
                 f"{'gateway' if device.kind == 'door' else device.kind} {device.name}" for device in here
             ] + underlay
+            removed += [f"load balancer {balancer_id}" for balancer_id in balancers]
             rules = nft.loaded(self.cluster_id)
             for network_id in networks:
                 if self._dhcp(network_id).pid() is not None:

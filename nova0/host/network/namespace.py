@@ -10,7 +10,7 @@ import _socket
 import contextlib
 import ctypes
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import TypeVar
 
 from gevent import socket
@@ -22,7 +22,7 @@ _CLONE_NEWNET = 0x40000000
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def settle(settings: dict[str, int]) -> bool:
+def settle(settings: Mapping[str, int | str]) -> bool:
     """Make those of the calling thread's namespace, by their paths under /proc/sys/net, what they must be; whether
     some were not. What the kernel does not have is left out."""
     changed = False

@@ -70,12 +70,16 @@ class NetworkDriver(ABC):
         """Return the load balancers that an earlier run has left on this host."""
         return []
 
-    def balancer(self, balancer_id: str, wake: Callable[[], None]) -> Balancer:
-        """Return a new or adopted load balancer, which calls `wake` when it needs to be reconciled."""
+    def balancer(self, balancer_id: str) -> Balancer:
+        """Return a new or adopted load balancer."""
         return SimulatedBalancer()
 
     def ranges(self) -> list[str]:
         """The IPv4 networks that the machine itself is on."""
+        return []
+
+    def ipv4_addresses(self) -> list[str]:
+        """Return the machine's own IPv4 addresses, without prefix lengths."""
         return []
 
     def ipv6_addresses(self) -> list[str]:

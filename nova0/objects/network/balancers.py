@@ -167,6 +167,7 @@ class BalancerView(Struct, frozen=True, kw_only=True):
     pools: tuple[Pool, ...] = ()
     threads: Threads = 1
     max_connections: MaxConnections = 10_000
+    host_addresses: tuple[Address, ...] = ()  # No member is reached at these, nor at the addresses of the mesh.
 
 
 class Statistics(Struct, frozen=True, kw_only=True):

@@ -7,6 +7,10 @@ from abc import ABC, abstractmethod
 from nova0.objects.network.balancers import BalancerState, BalancerView, Statistics
 
 
+class BalancerError(Exception):
+    """A failure whose message is shown to the project."""
+
+
 class Balancer(ABC):
     """One load balancer on this host. One greenlet at a time calls its methods."""
 

@@ -15,9 +15,9 @@ from pathlib import Path
 import msgspec
 
 from nova0.host.network import gateway, links
-from nova0.host.network.dnsmasq import Dhcp, Place
+from nova0.host.network.dnsmasq import Dhcp
 from nova0.host.network.firewall import nft
-from nova0.host.network.namespace import Namespace, settle
+from nova0.host.network.namespace import settle
 from nova0.host.network.wireguard.device import Device, Peer
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import one_line
@@ -126,7 +126,8 @@ class Vpns:
         device.configure(view.listen_port, (Peer(one.public_key, one.address) for one in view.clients), inside)
         if leg is None:
             self._plug(port)
-        self._keep(view.id, namespace)
+        self._namespaces.keep(view.id)
+        self._namespaces.events[view.id].rules()  # its own change
 
     def _route(self, view: VpnView, network: NetworkView, inside: str) -> None:
         ranges = (subnet.range for subnet in network.subnets)
@@ -137,10 +138,6 @@ class Vpns:
         lines = [f"route del {route.to} dev {route.device}" for route in sorted(known - wanted)]
         lines += [f"route replace {route.to} dev {route.device}" for route in sorted(wanted - known)]
         links.change(self.host, f"building VPN {view.id}", "ip", lines, inside=inside)
-
-    def _keep(self, vpn_id: str, namespace: Namespace) -> None:
-        self._keeper(vpn_id).keep(Place.of(namespace.path, namespace.identity, 0))
-        self._namespaces.events[vpn_id].rules()  # its own change
 
     def _stop(self, vpn_id: str) -> None:
         """Its namespace and all in it; its key stays."""
