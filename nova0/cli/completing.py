@@ -139,6 +139,7 @@ KINDS: dict[str, Callable[[], list[str]]] = {
     "BACKUP": _listed("block-storage", "/backups", "backups"),
     "SNAPSHOT": _listed("block-storage", "/snapshots", "snapshots"),
     "PROFILE": _listed("nova0", "/profiles", "profiles"),
+    "BALANCER": _listed("load-balancer", "/loadbalancers", "loadbalancers"),
     "IMAGE": _images,
     "KEY": _keys,
     "HOST": _hosts,

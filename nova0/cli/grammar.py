@@ -9,8 +9,8 @@ from nova0.cli import near
 Words = tuple[str, ...]
 
 NOUNS = """
-    server snapshot image volume network flavor profile share backup backup-plan vpn cert host baremetal agent
-    controller guest cell class operation operator
+    server snapshot image volume network balancer flavor profile share backup backup-plan vpn cert host baremetal
+    agent controller guest cell class operation operator
 """.split()  # noqa: SIM905
 SYNONYMS = {"create": "add", "add": "create", "delete": "rm", "rm": "delete", "list": "ls"}
 _SERVER_VERBS = "show rename copy start stop restart resize rebuild migrate rescue unrescue shelve unshelve expire"
@@ -35,6 +35,7 @@ _ALIASES = {
 }
 ALIASES = {tuple(alias.split()): tuple(command.split()) for alias, command in _ALIASES.items()}
 _OTHER_TOOLS = {  # Users of other tools try the words on the right.
+    "balancer": ("loadbalancer", "load-balancer", "lb"),
     "copy": ("clone",),
     "cp": ("file", "push", "pull", "scp"),
     "launch": ("create", "add", "boot", "run", "new"),

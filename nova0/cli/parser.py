@@ -51,6 +51,7 @@ GROUPS = {  # `nova0 help` shows the commands in this order.
 ABOUT = {  # verbs that are nothing without a second word
     "agent": "Inspect the agents of the cluster, or run one",
     "aws": "Configure AWS clients and S3 quotas",
+    "balancer": "Manage load balancers",
     "baremetal": "Manage bare-metal nodes",
     "cell": "Link other clouds below this one",
     "class": "Manage the users and projects of a class",

@@ -187,6 +187,12 @@ def _servers(cli: Scenario) -> None:
         network lan 192.0.2.200-192.0.2.209
         expose web --lan
         expose web --lan --rm
+        balancer create front --port 80 web
+        balancer add front db
+        balancer remove front db
+        balancer list
+        balancer show front
+        balancer delete front --yes
         network add backend
         network
         network rm backend

@@ -152,7 +152,7 @@ class Cloud:
             url = self._cell_endpoints.get(service) or self._endpoints[service]
         except KeyError:
             raise Failure(f"{self.name} offers no {service} service: see `{self.openstack} catalog list`") from None
-        version = {"identity": "/v3", "image": "/v2", "network": "/v2.0"}.get(service, "")
+        version = {"identity": "/v3", "image": "/v2", "network": "/v2.0", "load-balancer": "/v2/lbaas"}.get(service, "")
         return url if not version or url.endswith(version) else url + version
 
     def in_region(self, cell: str) -> Cloud:
@@ -246,6 +246,8 @@ def reason(body_text: str | bytes) -> str:
         body = json.loads(body_text)
     except ValueError:
         return ""
+    if isinstance(body, dict) and "faultstring" in body:
+        return str(body["faultstring"])
     for value in body.values() if isinstance(body, dict) else ():
         if isinstance(value, dict) and value.get("message"):
             return str(value["message"])

@@ -1,0 +1,81 @@
+"""Finds, changes and describes load balancers for the `nova0 balancer` commands."""
+
+from __future__ import annotations
+
+import argparse
+import time
+from typing import Any
+
+from nova0.cli.cloud.cloud import Cloud
+from nova0.cli.failure import Failure
+from nova0.cli.output import Progress, counted, say, show_json
+from nova0.cli.servers import servers
+
+SERVICE = "load-balancer"
+TIMEOUT_S = 120.0
+POLL_INTERVAL_S = 0.1
+Overview = dict[str, Any]
+
+
+def listed(cloud: Cloud, **query: str) -> list[Overview]:
+    return sorted(cloud.pages(SERVICE, "/overviews", "overviews", **query), key=name_of)
+
+
+def find(cloud: Cloud, name: str) -> Overview:
+    """Return the project's load balancer with this name or ID. An administrator can give the ID of any other."""
+    found = listed(cloud, all_projects="true") if cloud.is_admin else listed(cloud)
+    candidates = [one for one in found if one["project_id"] == cloud.project_id or one["id"] == name]
+    return servers.chosen(candidates, name, "load balancer")
+
+
+def read(cloud: Cloud, balancer_id: str) -> Overview:
+    return dict(cloud.get(SERVICE, f"/overviews/{balancer_id}")["overview"])
+
+
+def name_of(balancer: Overview) -> str:
+    return str(balancer["name"] or balancer["id"])
+
+
+def address_of(balancer: Overview) -> str:
+    return str(balancer["lan_address"] or balancer["vip_address"])
+
+
+def ports_of(listeners: list[dict[str, Any]]) -> str:
+    ports = sorted((one["protocol_port"], one["protocol"].lower()) for one in listeners)
+    return ", ".join(f"{port}/{protocol}" for port, protocol in ports)
+
+
+def server_ids(cloud: Cloud, names: list[str]) -> list[str]:
+    return [servers.find(cloud, name)["id"] for name in names]
+
+
+def wait(cloud: Cloud, args: argparse.Namespace, balancer: Overview) -> Overview:
+    """Return the load balancer once its host has applied all changes. Raise Failure after an error or a timeout."""
+    progress, name = Progress(quiet=args.json), name_of(balancer)
+    hint = f"see `nova0 balancer show {servers.typed(name)}`"
+    try:
+        while (status := balancer["provisioning_status"]).startswith("PENDING") and not balancer["fault"]:
+            if progress.elapsed() > TIMEOUT_S:
+                raise Failure(f"load balancer {name} is still {status} after {TIMEOUT_S:.0f} s: {hint}")
+            progress.stage("waiting for the host")
+            time.sleep(POLL_INTERVAL_S)  # polling: as any client of the Octavia API
+            balancer = read(cloud, balancer["id"])
+    except KeyboardInterrupt:
+        raise Failure(f"interrupted: the change continues in the background; {hint}", code=130) from None
+    finally:
+        progress.end()
+    if balancer["fault"]:
+        raise Failure(f"load balancer {name} is saved, but has the status {status}: {balancer['fault']}")
+    return balancer
+
+
+def change(cloud: Cloud, args: argparse.Namespace, method: str, path: str, **fields: Any) -> int:
+    """Create or update a load balancer, wait for its host, print the result and return the exit status."""
+    balancer = wait(cloud, args, cloud.ask(method, SERVICE, path, json={"overview": fields}).json()["overview"])
+    if args.json:
+        show_json(balancer)
+    else:
+        ports = ports_of(balancer["listeners"]) or "no port"
+        targets = counted(len({one["address"] for one in balancer["members"]}), "server")
+        say(f"{name_of(balancer)} at {address_of(balancer)} forwards {ports} to {targets}")
+    return 0
