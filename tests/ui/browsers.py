@@ -13,7 +13,9 @@ import pytest
 from playwright.sync_api import Browser, Error, Locator, Page, expect, sync_playwright
 
 WAIT_MS = 30_000  # an idle machine needs a second; a busy one is no fault
-SCREENS = ("overview", "servers", "launch", "images", "volumes", "shares", "networks", "backups", "keys", "quotas")
+SCREENS = (
+    "overview", "servers", "launch", "images", "volumes", "shares", "networks", "balancers", "backups", "keys", "quotas"
+)  # fmt: skip
 ADMIN_SCREENS = ("hosts", "flavors", "external", "mesh", "doctor", "events", "projects", "users", "classes")
 SERVER_TABS = ("", "screen", "serial", "log", "snapshots", "history", "ports")
 expect.set_options(timeout=WAIT_MS)

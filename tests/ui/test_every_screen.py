@@ -58,6 +58,8 @@ def server(cloud) -> str:
     project = cloud.server(uuid)["tenant_id"]
     made("/nova0/v1/shares", "share", name="media", source=f"/srv/{EVIL}", host="lab1", project_id=project)
     made("/nova0/v1/profiles", "profile", options={"host": EVIL})
+    ports = [{"protocol": "TCP", "port": 80, "member_port": 80}]
+    made("/load-balancer/v2/lbaas/overviews", "overview", servers=[uuid], ports=ports, lan=False)
     reason = {"host": "lab1", "binary": "nova-compute", "disabled_reason": EVIL}
     cloud.ask("PUT", "/v2.1/os-services/disable-log-reason", reason)
     return uuid
@@ -69,6 +71,10 @@ def each_screen(tab, server: str):
         if screen.endswith(("/screen", "/serial")):
             expect(tab.main.locator(".console .connection")).to_have_class(re.compile("live"))
         yield screen
+        if screen == "balancers":
+            tab.main.get_by_role("link", name=EVIL).click()
+            expect(tab.main.locator(".card table")).to_be_visible()
+            yield "balancers/ID"
 
 
 def serious(tab) -> list[str]:

@@ -17,6 +17,7 @@ const screens = () => ({
   shares: t("Shares"),
   buckets: t("Buckets"),
   networks: t("Networks"),
+  balancers: t("Load balancers"),
   backups: t("Backup plans"),
   keys: t("Keys"),
   quotas: t("Quotas"),
