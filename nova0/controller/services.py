@@ -148,6 +148,7 @@ class Services:
     state_dir: Path
     public_url: str  # http://127.0.0.1:8774, as clients reach the API
     own_urls: dict[str, str] = field(default_factory=dict)  # of the APIs that have a port of their own, too
+    disabled_apis: frozenset[str] = frozenset()  # The option enabled_apis omits these.
     region: str = "nova0"
     mesh: Mesh | None = None  # None: no node in this process
     placement: Placement | None = None

@@ -65,6 +65,8 @@ class Site(Message, frozen=True, kw_only=True):
     hosts: Count = 0
     free_memory: Annotated[list[tuple[Count, Count]], Meta(max_length=256)] = []  # MiB, and the hosts with that much.
     hypervisor_versions: Annotated[list[Count], Meta(max_length=32)] = []
+    # A parent can forward these APIs to the site. The releases that do not report them have the default.
+    apis: Annotated[tuple[fields.Word, ...], Meta(max_length=64)] = ("network", "volume")
 
 
 class StateRequest(Message, frozen=True, kw_only=True):

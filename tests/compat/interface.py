@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import re
+from ast import literal_eval
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -48,6 +49,10 @@ def breaks(record: Iterable[tuple[str, Properties]], current: Interface) -> list
     """Return a message for each recorded entry that has disappeared or changed incompatibly."""
     found = set()
     for name, old in record:
+        if name == "option api.enabled_apis" and name in current:  # Its default is all APIs, so that list may grow.
+            default = current[name]["default"]
+            if set(literal_eval(old["default"])) <= set(literal_eval(default)):
+                old = old | {"default": default}
         problems = _compare(old, current[name]) if name in current else ["it was removed"]
         found |= {f"{name}: {problem}" for problem in problems}
     return sorted(found)

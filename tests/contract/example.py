@@ -48,6 +48,10 @@ class Rest:
         found = stable(tenant.call("GET", f"{self.path}/{id}")[self.key])
         return {key: value for key, value in found.items() if key not in self.ignored}
 
+    def describe(self, tenant, id):
+        """Return the part of `read` that a reader may see."""
+        return self.read(tenant, id)
+
     def list(self, tenant):
         [items] = (value for key, value in tenant.call("GET", self.path).items() if not key.endswith("_links"))
         return {one["id"] for one in items}

@@ -62,7 +62,9 @@ def test_a_reader_a_reading_role_and_a_dry_run_change_nothing(lab, owner, reader
     one, id = example(kind), owner.ids[kind]
     prepared, before = one.prepare(owner), lab.rows(owner)
     for reader in readers:
-        assert id in one.list(reader) and one.read(reader, id) == one.read(owner, id)
+        assert id in one.list(reader) and one.describe(reader, id) == one.describe(owner, id)
+        if one.describe(owner, id) != one.read(owner, id):
+            assert refusal(one.read, reader, id).status == 403
         assert refusal(one.create, reader, prepared).status == 403
         assert {refusal(attempt, reader, id).status for attempt in changes(one)} == {403}
     if one.dry_run:

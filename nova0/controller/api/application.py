@@ -34,8 +34,8 @@ declare(
         cfg.ListOpt(
             "enabled_apis",
             default=list(registry.apis()),
-            help="APIs that this process serves. The service catalog always lists all APIs, and nova0 commands require "
-            "all of them. See docs/how-to/api-server.md.",
+            help="APIs that this process serves. key-manager and load-balancer are optional. The service catalog "
+            "always lists the others, and nova0 commands require them. See docs/how-to/api-server.md.",
         ),
         cfg.ListOpt(
             "wsgi_filters",
@@ -102,6 +102,7 @@ def make_app(services: Services) -> WsgiApp:
     hooks.load(services.store)
     mounted = mounted_apis(services)
     enabled = known_apis("enabled_apis", CONF.api.enabled_apis, registry.apis())
+    services.disabled_apis = frozenset(registry.apis()).difference(enabled)
     forwarded = registry.per_site_apis().intersection(enabled)
     apis = [one for _, one in mounted]
     for _, one in mounted:

@@ -62,6 +62,11 @@ def mesh_shape(error: ApiError) -> dict[str, Any]:
     return body
 
 
+def secrets_shape(error: ApiError) -> dict[str, Any]:
+    body = {"code": error.code, "description": error.message, "title": error.title}
+    return body | identity_shape(error) if error.code == 401 else body
+
+
 def placement_shape(error: ApiError) -> dict[str, Any]:
     """`data`: the request's id, and what its microversion adds."""
     if error.code == 401:

@@ -73,3 +73,11 @@ class Answer:
     body: dict[str, Any] | list[Any] | bytes | Iterable[bytes] | None = None
     status: int | None = None  # None: the route's success code
     headers: dict[str, str] = field(default_factory=dict)
+
+    @classmethod
+    def private(cls, data: bytes, *, is_text: bool) -> Answer:
+        """Return a user's data so that no cache keeps it and no browser runs it."""
+        content_type = "text/plain; charset=UTF-8" if is_text else "application/octet-stream"
+        return cls(
+            data, 200, {"Content-Type": content_type, "Cache-Control": "no-store", "X-Content-Type-Options": "nosniff"}
+        )

@@ -30,6 +30,12 @@ _CALLS = {  # service -> the beginning of a path, "*" for any one part of it -> 
     "load-balancer": {
         "octavia/amphorae": "amphorae; its load balancers run on the hosts",
     },
+    "key-manager": {
+        "cas": "certificate authorities in the key manager",
+        "orders": "orders; generate the key yourself and store it as a secret",
+        "secret-stores": "multiple secret stores",
+        "transport_keys": "transport keys",
+    },
     "network": {
         "address-scopes": "address scopes",
         "agents/*/dhcp-networks": "DHCP agent scheduling",

@@ -43,6 +43,7 @@ WORKFLOW_CALLS = {
     _INVENTORY: _DELETIONS,
     "compute POST /projects/{id}/default-network": {"network POST /networks", "network POST /security-group-rules"},
 }
+_PAYLOAD = "key-manager GET /secrets/{id}/payload"  # A wildcard for auditors must not reveal private keys.
 _FOLLOWING_CALLS = ("compute GET /operations/{id}", "compute POST /operations/{id}/cancel")
 
 declare(
@@ -101,6 +102,8 @@ class Policy:
             allowed = [call for call in fitting if role.everywhere or calls[call] in _OF_A_PROJECT]
             if not allowed:
                 raise ValueError(f"[{name}]: {pattern!r} matches an admin-only call and needs everywhere = true")
+            if "/payload" not in pattern:
+                allowed = [call for call in allowed if call != _PAYLOAD]
             granted |= {
                 call for call in allowed if call not in WORKFLOW_CALLS or "/operations" in pattern or call == pattern
             }

@@ -14,6 +14,7 @@ from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.db.operation_tables import FactRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.services import Services
+from nova0.controller.specs import registry
 from nova0.objects.cell import MAX_DEPTH, Site
 
 MEMORY_BITS = 4  # Free memory is rounded down to this many significant bits, which keeps the summary small.
@@ -89,6 +90,7 @@ def own_site(alive: Collection[str]) -> Site:
     sample = HostRow.where(f"{_USABLE} ORDER BY id LIMIT {MAX_SAMPLED_HOSTS}", names=("state",))
     versions = {row.state.get("hypervisor_version") for row in sample}
     return Site(
+        apis=tuple(sorted(registry.per_site_apis())),
         path=paths.LOCAL,
         id=own_id(),
         hosts=len(rows),

@@ -48,7 +48,11 @@ def services() -> list[dict[str, Any]]:
 
 
 def endpoints(ours: Services) -> list[dict[str, Any]]:
-    built_in = _built_in()
+    built_in = [
+        (spec, one)
+        for spec, one in _built_in()
+        if not (spec.loaded_for and any(api.name in ours.disabled_apis for api in spec.apis))
+    ]
     own = [
         {
             "id": id_of(one.type, interface),
@@ -80,7 +84,7 @@ def _of_cells(ours: Services, built_in: list[tuple[ServiceSpec, Catalog]]) -> li
         }
         for site in SITES.one()
         for spec, one in built_in
-        if spec.cells is not Cells.PARENT_ONLY
+        if spec.cells is Cells.COPIED or (spec.cells is Cells.PER_SITE and spec.apis[0].name in site.apis)
     ]
 
 

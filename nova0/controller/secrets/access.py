@@ -39,3 +39,9 @@ def find(context: RequestContext, table: type[R], id: str, action: Action) -> R:
     ):
         raise Forbidden(f"You may not {action} {table.noun.lower()} {id}: it is private or belongs to another project.")
     return row
+
+
+def listed(context: RequestContext, table: type[Row]) -> Any:
+    """Return the SQL condition for the project's rows, without the private ones of other users."""
+    own = table.project_id == context.project_id
+    return own if context.is_admin else own & (~table.is_private | (table.creator_id == context.user_id))

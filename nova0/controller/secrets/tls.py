@@ -66,7 +66,7 @@ def _normalized(kind: str, parts: dict[str, bytes]) -> bytes:
         raise busy
     try:
         done = subprocess.run(
-            [sys.executable, "-P", tls_formats.__file__, kind],
+            [sys.executable, "-P", "-m", tls_formats.__name__, kind],
             input=json.dumps({name: data.hex() for name, data in parts.items()}).encode(),
             capture_output=True,
             timeout=TIMEOUT_S,

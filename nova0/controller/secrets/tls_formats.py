@@ -17,13 +17,15 @@ import textwrap
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
-from typing import Any
+from typing import Any, get_args
 
 from cryptography import x509
 from cryptography.exceptions import InternalError, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.hazmat.primitives.serialization import pkcs7, pkcs12
+
+from nova0.system import memfd
 
 MAX_CPU_S = 5
 MAX_MEMORY_MIB = 512
@@ -54,7 +56,7 @@ def normalize(kind: str, parts: dict[str, bytes]) -> bytes:
         raise Unusable(f"It contains no {'revocation list' if kind == 'crl' else 'certificate'}.")
     if kind != "certificate":
         return b"".join(public)
-    keys = {_private_pem(one): one for one in found if isinstance(one, PrivateKeyTypes)}
+    keys = {_private_pem(one): one for one in found if isinstance(one, get_args(PrivateKeyTypes))}
     if len(keys) != 1:
         raise Unusable(f"It contains {len(keys) or 'no'} private keys, but it needs exactly one.")
     [(key_pem, key)] = keys.items()
@@ -136,10 +138,9 @@ def _check_strength(pem: bytes) -> None:
     """Refuse what OpenSSL would not load on a host, such as a short key or a SHA-1 signature."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.set_ciphers("DEFAULT:@SECLEVEL=2")
-    with open(os.memfd_create("certificate"), "wb", buffering=0) as file:
-        file.write(pem)
+    with memfd.holding(pem) as descriptor:
         try:
-            context.load_cert_chain(f"/proc/self/fd/{file.fileno()}")
+            context.load_cert_chain(f"/proc/self/fd/{descriptor}")
         except ssl.SSLError as error:
             raise Unusable(
                 f"OpenSSL refuses it ({error.reason}). Use SHA-256 with ECDSA, or with RSA of at least 2048 bits."

@@ -39,6 +39,7 @@ class Api(NamedTuple):
     assumes_json: bool = False  # A path may end in `.json`, and a body needs no Content-Type.
     empty_id: str = ""  # If "METHOD PATH" matches this pattern, a trailing slash stands for an empty ID.
     cell_versions: Reference = ""  # For Cells.PER_SITE, this function answers the version discovery of a cell.
+    link_keys: tuple[str, ...] = ()  # In a cell's responses, these keys have URLs that must point to the parent.
 
 
 class AwsApi(NamedTuple):

@@ -2,19 +2,27 @@
 
 from __future__ import annotations
 
+import time
 from contextlib import suppress
+from functools import lru_cache
+from pathlib import Path
 
 import msgspec
 
+from nova0.config import CONF
 from nova0.controller.health.issues import Issue
 from nova0.controller.hosts import host_records
 from nova0.controller.services import Services
+from nova0.controller.volume.encryption import keys, wrapping
 from nova0.controller.volume.servers import lun_sessions
 from nova0.controller.volume.tables import VolumeRow
 
 
 class _Pool(msgspec.Struct):
     trouble: str = ""
+
+
+KEY_COMMAND_INTERVAL_S = 300
 
 
 def failed_pools(services: Services) -> list[Issue]:
@@ -40,3 +48,22 @@ def blocked_luns(services: Services) -> list[Issue]:
         for id, host in blocked
         if not services.hosts.is_alive(host)
     ]
+
+
+def locked_keys(services: Services) -> list[Issue]:
+    """Report a master key that is missing or does not open the encrypted volumes and the secrets."""
+    samples = tuple(services.store.read(keys.some_wrapped))
+    if not samples:
+        return []
+    # Each scrape of the metrics runs this check, which must not flood an external key store.
+    period = time.monotonic() // KEY_COMMAND_INTERVAL_S if CONF.volume.key_encryption_key_command else object()
+    return _key_issues(services.state_dir, samples, period)
+
+
+@lru_cache(1)
+def _key_issues(state_dir: Path, samples: tuple[str, ...], period: object) -> list[Issue]:
+    try:
+        wrapping.verified(state_dir, list(samples))
+    except wrapping.Locked as error:
+        return [Issue("controller", "encrypted volumes and secrets are locked", error.reason)]
+    return []

@@ -16,11 +16,11 @@ MAX_VALUES = 1_000_000
 _PNG = b"\x89PNG\r\n\x1a\n"
 _PASSED_HEADERS = ("ETag", "OpenStack-API-Version", "Retry-After")
 _HEADER_VALUE = re.compile(r"[ -~]{1,255}")
-_VERSION = re.compile(r"/v[23](\.[01])?(/|\Z)")
+_VERSION = re.compile(r"(?<!/nova0)(?<!/cells)/v[123](\.[01])?(/|\Z)")
 _PAGE_LINKS = ("first", "next", "prev", "previous")
 
 
-def answer_of(link: Link, response: Response, root: str) -> Answer:
+def answer_of(link: Link, response: Response, root: str, link_keys: tuple[str, ...] = ()) -> Answer:
     """Return a cell's JSON document or PNG image. `root` is the URL of the API's version list in this cloud."""
     headers = {name: response.headers.get(name, "") for name in _PASSED_HEADERS}
     headers = {name: value for name, value in headers.items() if _HEADER_VALUE.fullmatch(value)}
@@ -40,17 +40,22 @@ def answer_of(link: Link, response: Response, root: str) -> Answer:
         raise CellUnreachable(link.name) from None
     for key in _PAGE_LINKS:
         if key in document:
-            document[key] = _with_links(document[key], root, is_link=True)
-    return Answer(_with_links(document, root, is_link=False), response.status, headers)
+            document[key] = _with_links(document[key], root, (), is_link=True)
+    return Answer(_with_links(document, root, link_keys, is_link=False), response.status, headers)
 
 
-def _with_links(value: Any, root: str, *, is_link: bool) -> Any:
+def _with_links(value: Any, root: str, keys: tuple[str, ...], *, is_link: bool) -> Any:
     """Return a document in which all links point to this cloud."""
     if isinstance(value, list):
-        return [_with_links(one, root, is_link=is_link) for one in value]
+        return [_with_links(one, root, keys, is_link=is_link) for one in value]
     if isinstance(value, dict):
         return {
-            key: _with_links(one, root, is_link=key != "rel" if is_link else _holds_links(key, one))
+            key: _with_links(
+                one,
+                root,
+                () if key == "metadata" else keys,
+                is_link=key != "rel" if is_link else key in keys or _holds_links(key, one),
+            )
             for key, one in value.items()
         }
     return _relinked(value, root) if is_link and isinstance(value, str) else value

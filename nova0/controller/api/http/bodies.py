@@ -79,6 +79,15 @@ def read_json(
     return value
 
 
+def read_bytes(environ: dict[str, Any]) -> bytes:
+    """Return a body of any content type, within the limits of size and time that apply to JSON."""
+    length = declared_length(environ)
+    if length and length > JSON_MOST_BYTES:
+        environ["nova0.unread"] = True
+        raise ApiError(413, f"The body is {length} bytes, but the limit is {JSON_MOST_BYTES}.")
+    return read_whole(environ, length, JSON_MOST_BYTES) if length or is_chunked(environ) else b""
+
+
 def _refuse_nul(value: Any, name: str) -> None:
     """PostgreSQL keeps none in a text, and both databases answer alike."""
     if isinstance(value, str) and "\0" in value:

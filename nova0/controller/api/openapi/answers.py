@@ -40,7 +40,7 @@ class Answers:
         usual = {
             (400, 404, 414, 503): True,
             (401, 403): route.needs != "public" or writes,
-            (406,): self._api.versioned or name in ("placement", "volume"),
+            (406,): self._api.versioned or name in ("key-manager", "placement", "volume"),
             (408, 413, 415): writes and route.method != "DELETE" and not route.raw,
             (409, 507): writes,
             (412,): name == "network" and route.method in ("PUT", "DELETE"),  # If-Match

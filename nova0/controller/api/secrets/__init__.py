@@ -1,0 +1,1 @@
+"""The Key Manager API (Barbican v1)."""

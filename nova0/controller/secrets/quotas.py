@@ -1,0 +1,51 @@
+"""Enforces and changes the quotas of the key manager."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from nova0.controller.caller import Caller, service_call, transactional
+from nova0.controller.db.base_table import now
+from nova0.controller.db.compute_tables import QuotaRow
+from nova0.controller.db.identity_tables import ProjectRow
+from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.errors import Forbidden, NotFound
+from nova0.controller.quota import declared, enforcement
+from nova0.controller.secrets.spec import SPEC
+from nova0.controller.secrets.tables import SecretRow
+
+NAMES = [one.name for one in SPEC.quotas]
+_USAGE = """
+    SELECT count(*), (SELECT count(*) FROM secret_container WHERE project_id = ?),
+        coalesce(sum((size + 1023) / 1024), 0)
+    FROM secret WHERE project_id = ?
+"""
+
+
+def admit(project_id: str, *, secrets: int = 0, containers: int = 0, size: int = 0) -> None:
+    """Delete the project's expired secrets, and raise Forbidden unless the additions fit. `size` is in bytes."""
+
+    def usage() -> dict[str, int]:
+        return dict(zip(NAMES, map(int, DATABASE.rows(_USAGE, (project_id, project_id))[0]), strict=True))
+
+    SecretRow.delete().where(SecretRow.project_id == project_id, SecretRow.expires_at <= now()).execute()
+    requested = dict(zip(NAMES, (secrets, containers, (size + 1023) // 1024), strict=True))
+    for name, _, used, limit in enforcement.exceeded(declared.limits_of(SPEC, project_id), requested, usage):
+        raise Forbidden(f"Quota exceeded for {name}: the project uses {used} of {limit}.", "OverQuota")
+
+
+def overrides() -> dict[str, dict[str, int]]:
+    """Return the limits that administrators have set, by project. Call this inside a transaction."""
+    found: dict[str, dict[str, int]] = {}
+    for row in QuotaRow.select().where(QuotaRow.resource.in_(NAMES)).order_by(QuotaRow.project_id):
+        found.setdefault(row.project_id, {})[row.resource] = row.hard_limit
+    return found
+
+
+@service_call("key-manager PUT /project-quotas/{id}", needs="admin", resource="quota")
+@transactional
+def replace(caller: Caller, project_id: str, limits: Mapping[str, int | None]) -> None:
+    """Set a project's limits, and restore the defaults of those that are left out."""
+    if ProjectRow.one("id", project_id) is None:
+        raise NotFound.of("Project", project_id)
+    declared.change(project_id, {name: limits.get(name) for name in NAMES})
