@@ -255,6 +255,8 @@ class DirectDisks:
     def open(self, state_dir: Path, monitor_of: Callable[[str], GuestMonitor | None]) -> None:
         """Adopt the disks of the previous run. A volume's lock still protects it if its state file is unreadable."""
         self.state_dir = state_dir
+        for link in (state_dir / PASSED_FILES).glob("*"):  # A crash would otherwise keep a scratch file allocated.
+            link.unlink()
         for path in (state_dir / DIRECTORY).glob("*.direct"):
             try:
                 state = msgspec.json.decode(path.read_bytes(), type=State)

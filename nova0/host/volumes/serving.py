@@ -43,7 +43,7 @@ from nova0.system.crashpoints import crash_point
 from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
-FOLDER = "volume-exports"  # below state_path
+FOLDER = direct.DIRECTORY
 LOCAL_SOCKETS = "local"  # This directory is in FOLDER, and relays receive it as a descriptor.
 NODE = "volume"
 GRACEFUL_S = 1.0  # for a daemon to end by itself
