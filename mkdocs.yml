@@ -60,6 +60,9 @@ nav:
       - how-to/provider-networks.md
       - how-to/expose.md
       - how-to/vpn.md
+      - how-to/load-balancers.md
+      - how-to/secrets.md
+      - how-to/kubernetes.md
       - how-to/encrypt-tunnels.md
       - how-to/roles.md
       - how-to/authentication.md
@@ -88,6 +91,7 @@ nav:
       - reference/server-actions.md
       - reference/operations.md
       - reference/api-differences.md
+      - reference/load-balancers.md
       - reference/aws.md
       - reference/ec2-instances.md
       - reference/vpc.md

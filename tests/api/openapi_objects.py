@@ -14,6 +14,7 @@ import requests
 C, ID, IM, N, P, V = "/v2.1", "/identity/v3", "/image/v2", "/network/v2.0", "/placement", "/volume/v3"
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIPQdPfIpXBhMxQrMqyEWG0NGcqx+N7Wd3NgGLLmHMjfP me"
 NEWEST = {"OpenStack-API-Version": "compute latest, placement latest, volume latest"}
+LB = "/load-balancer/v2/lbaas"
 OWN, ADMIN = "whoever asks", "admin"
 
 # kind -> who, method, path, body, where its id is in the answer (None: it is $new). $KIND is the id of another.
@@ -88,6 +89,27 @@ MADE = {
               "volume_type.id"),
     "qos-specs": (ADMIN, "POST", V + "/qos-specs", {"qos_specs": {"name": "$new", "total_iops_sec": "9"}},
                   "qos_specs.id"),
+    "lb-loadbalancers": (OWN, "POST", LB + "/loadbalancers", {"loadbalancer": {"vip_subnet_id": "$subnets"}},
+                         "loadbalancer.id"),
+    "lb-overviews": (OWN, "POST", LB + "/overviews", {"overview": {"name": "$new", "servers": ["$servers"], "ports": [
+        {"protocol": "TCP", "port": 80, "member_port": 80}]}}, "overview.id"),
+    **{f"lb-{path.rpartition('/')[2]}": (who, "POST", f"{LB}/{path}", {key: body}, f"{key}.id")
+       for who, path, key, body in (
+        (OWN, "listeners", "listener", {"loadbalancer_id": "$lb-loadbalancers", "protocol": "HTTP",
+                                        "protocol_port": 80}),
+        (OWN, "pools", "pool", {"loadbalancer_id": "$lb-loadbalancers", "protocol": "HTTP",
+                                "lb_algorithm": "SOURCE_IP"}),
+        (OWN, "pools/$lb-pools/members", "member", {"address": "10.9.0.99", "protocol_port": 80}),
+        (OWN, "healthmonitors", "healthmonitor", {"pool_id": "$lb-pools", "type": "HTTP", "delay": 1, "timeout": 1,
+                                                  "max_retries": 1}),
+        (OWN, "l7policies", "l7policy", {"listener_id": "$lb-listeners", "action": "REJECT"}),
+        (OWN, "l7policies/$lb-l7policies/rules", "rule", {"type": "PATH", "compare_type": "REGEX", "value": "a"}),
+        (ADMIN, "flavorprofiles", "flavorprofile", {"name": "$new", "provider_name": "nova0", "flavor_data": "{}"}),
+        (ADMIN, "flavors", "flavor", {"name": "$new", "flavor_profile_id": "$lb-flavorprofiles"}),
+        (ADMIN, "availabilityzoneprofiles", "availability_zone_profile", {
+            "name": "$new", "provider_name": "nova0", "availability_zone_data": "{}"}))},
+    "lb-availabilityzones": (ADMIN, "POST", LB + "/availabilityzones", {"availability_zone": {
+        "name": "$new", "availability_zone_profile_id": "$lb-availabilityzoneprofiles"}}, None),
     "agents": (ADMIN, "GET", N + "/agents", None, "agents.0.id"),
     **{kind + "s": (ADMIN, "POST", f"{ID}/{kind}s", {kind: {"name": "$new"}}, kind + ".id")
        for kind in ("domain", "project", "user", "group", "role")},
@@ -127,7 +149,7 @@ GIVEN = {  # kinds that need no request
     "os-hosts": "fake1", "hosts": "fake1", "pattern": "fake", "os-quota-class-sets": "default", "kind": "networks",
     "extensions": "binding", "metadefs": "namespace", "os-instance_usage_audit_log": "2026-01-01 00:00:00",
     "port": "22", "binary": "nova-compute", "resources": "VCPU:1", "first": 1,
-    "stores": "file",
+    "stores": "file", "lb-providers": "nova0",
     **dict.fromkeys(("tags", "metadata", "properties", "objects", "resource_types", "extra_specs"), "one"),
 }  # fmt: skip
 BY_NAME = {  # of a variable or a field, where the part of the path before it does not tell the kind
@@ -167,6 +189,7 @@ class Objects:
         before = path.partition(f"/{{{variable}}}")[0].rpartition("/")[2]
         if path.startswith("/nova0/v1/servers/") and before == "snapshots":
             before = "server-snapshots"
+        before = f"lb-{before}" if "/lbaas/" in path else before
         kind = variable if variable in GIVEN else before if self._knows(before) else BY_NAME.get(variable, before)
         if kind == "resource_providers":  # the other one
             self._made = {name: self._made[name] for name in self._made.keys() & {"provider", "os-hypervisors"}}
@@ -194,6 +217,7 @@ class Objects:
 
     def good_body(self, path: str) -> dict:
         """One that a POST there takes, if any is known. Raises NotMade."""
+        path = path.replace("/v2.0/lbaas", "/v2/lbaas")
         if path in (N + "/subnets", V + "/attachments", V + "/volume-transfers"):
             self.forget()  # its network has that range already, its volume is taken
         bodies = (

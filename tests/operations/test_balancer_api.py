@@ -2,7 +2,8 @@
 
 import pytest
 
-from nova0.controller.balancer import change
+from nova0.controller import tls
+from nova0.controller.balancer import change, consistency
 from nova0.controller.network import views
 from nova0.objects.network.balancers import MAX_PARTS
 from tests.operations import balancers
@@ -56,6 +57,8 @@ def test_invalid_settings_are_refused_by_name(api):
     ]:
         api.refused(status, words, "POST", "listeners", listener=listener | values)
     api.refused(400, "cannot be changed", "PUT", f"listeners/{listener_id}", listener={"protocol_port": 8})
+    for name, value in {"tls_ciphers": "ROT13", "tls_versions": ["TLSv1", "TLSv1.3"]}.items():
+        api.refused(400, name, "PUT", f"pools/{pool_id}", pool={"tls_enabled": True, name: value})
     api.refused(409, "default pool", "POST", "pools", pool=POOL | {"listener_id": listener_id})
     api.refused(409, "health monitor", "POST", "healthmonitors", healthmonitor=MONITOR | {"pool_id": pool_id})
     api.refused(409, "Another member", "POST", f"pools/{pool_id}/members", member=member(1))
@@ -88,7 +91,10 @@ def test_no_text_with_a_line_break_is_accepted(api):
 def test_a_member_cannot_be_a_host_or_in_another_projects_network(api, admin, monkeypatch):
     made, foreign = api.create(), admin.subnet()
     path = f"pools/{made['pools'][0]['id']}/members"
-    monkeypatch.setattr("nova0.controller.hosts.host_records.reported", lambda name: {"lab1": "198.51.100.7"})
+    resources = api.world.machines["lab2"].resources
+    monkeypatch.setattr(resources, "_ipv4_addresses", lambda: ["198.51.100.7"])
+    resources.report()
+    assert "198.51.100.7" in api.view(api.create()).host_addresses
     for address in (
         "127.0.0.1",
         "0.0.0.1",
@@ -101,7 +107,6 @@ def test_a_member_cannot_be_a_host_or_in_another_projects_network(api, admin, mo
     ):
         api.refused(400, address, "POST", path, member=member(3, address=address))
         api.refused(400, address, "POST", path, member=member(3, monitor_address=address))
-    monkeypatch.undo()
     api.refused(400, "could not be found", "POST", path, member=member(3, subnet_id=foreign["id"]))
     api.refused(400, "could not be found", "POST", "loadbalancers", loadbalancer={"vip_subnet_id": foreign["id"]})
     other = admin.create(vip_subnet_id=foreign["id"])
@@ -211,6 +216,8 @@ def test_quotas_and_limits_count_nested_parts(api, admin, monkeypatch):
     api.refused(
         400, "64 secrets", "POST", "listeners", listener=listener | {"sni_container_refs": [*map(str, range(65))]}
     )
+    monkeypatch.setattr(consistency, "MAX_PATHS", 2)
+    api.refused(409, "combinations", "POST", members, member=member(5))
     monkeypatch.setattr(change, "MAX_PARTS", 5)
     api.refused(403, "limit", "POST", members, member=member(5))
 
@@ -229,3 +236,24 @@ def test_an_overview_opens_the_firewalls_only_for_its_members(api, world):
     assert len(api("PUT", f"overviews/{made['id']}", overview={"add": servers[1:]})["members"]) == len(rules()) == 1
     api("DELETE", f"loadbalancers/{made['id']}?cascade=true")
     assert rules() == []
+
+
+def test_a_takeover_needs_no_secret_and_the_copies_are_encrypted(api, admin, world, tmp_path):
+    files = [tls.ensure(tmp_path / name, [f"{name}.test"]) for name in "ab"]
+    bodies = [
+        {"payload": one.certificate.read_text() + one.key.read_text(), "payload_content_type": "text/plain"}
+        for one in files
+    ]
+    paths = [api("POST", "/key-manager/v1/secrets", **one).removeprefix(world.url) for one in bodies]
+    listener = {"protocol": "TERMINATED_HTTPS", "protocol_port": 443, "sni_container_refs": paths}
+    values = {"vip_network_id": world.network, "listeners": [listener]}
+    admin.refused(400, "You may not use", "POST", "loadbalancers", loadbalancer=values)
+    made = api.create(listeners=[listener | {"default_tls_container_ref": paths[1]}])
+    for path in paths:
+        api("DELETE", path)
+    admin("PUT", f"loadbalancers/{made['id']}/failover")
+    view = api.view(made)
+    assert view.listeners[0].tls.certificates == (bodies[1]["payload"], bodies[0]["payload"])
+    api("PUT", f"listeners/{view.listeners[0].id}", listener={"sni_container_refs": []})
+    [(sealed,)] = world.sql("SELECT sealed FROM balancer_certificate")
+    assert "PRIVATE" not in f"{sealed}{view}"

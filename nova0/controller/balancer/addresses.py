@@ -11,6 +11,7 @@ from nova0.controller.balancer.settings import MAX_SUBNETS, Values
 from nova0.controller.balancer.tables import BalancerRow
 from nova0.controller.balancer.tree import Part, Tree
 from nova0.controller.caller import Caller
+from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
 from nova0.controller.errors import BadRequest
 from nova0.controller.hosts import host_records
@@ -87,6 +88,14 @@ def own_addresses(row: BalancerRow) -> list[Held]:
     return [one for port in balancer_ports.of(row.id) for one in held_by(port.id)]
 
 
+def host_addresses() -> set[str]:
+    """Return all addresses that the hosts have reported as their own."""
+    found = set()
+    for state in filter(None, map(host_records.state_of, HostRow.where("TRUE", names=("host", "state")))):
+        found |= {state.address, state.tunnel_address, *state.ipv4_addresses, *state.ipv6_addresses}
+    return {one.partition("/")[0] for one in found if one}
+
+
 def firewall_purpose(member: Part) -> str:
     """Return the description of the security group rules that exist only for this member."""
     return f"Allow load balancer member {member.id}"
@@ -105,7 +114,7 @@ def _check_destinations(row: BalancerRow, members: list[Values]) -> None:
             raise BadRequest(
                 f"subnet_id: one load balancer cannot use the overlapping subnets {one.cidr} and {other.cidr}."
             )
-    hosts = {str(one) for name in ("address", "tunnel_address") for one in host_records.reported(name).values()}
+    hosts = host_addresses()
     for address in {str(ip_address(one[key])) for one in members for key in ("address", "monitor_address") if one[key]}:
         if any(address == one.ip for one in own):
             raise BadRequest(f"{address} is an address of the load balancer itself.")

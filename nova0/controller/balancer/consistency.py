@@ -12,6 +12,7 @@ from nova0.controller.balancer.tree import Part, Tree
 from nova0.controller.errors import BadRequest, Conflict, NotFound
 
 MAX_RULES = 50  # HAProxy limits the number of words in a line.
+MAX_PATHS = 10_000  # This bounds the status tree and the configuration of HAProxy.
 _POOL_PROTOCOLS = {
     "TCP": ("TCP", "HTTP", "HTTPS", "PROXY", "PROXYV2"),
     "HTTP": ("HTTP", "PROXY", "PROXYV2"),
@@ -30,6 +31,9 @@ def check(tree: Tree) -> None:
         raise Conflict(f"Another listener of this load balancer already uses {port}.")
     for listener in listeners:
         _check_listener(tree, listener)
+    sizes = Counter(one.parent_id for one in tree.all(MEMBER))
+    if sum(sizes[id] for one in listeners for id in tree.pool_ids(one)) > MAX_PATHS:
+        raise Conflict(f"The limit for one load balancer is {MAX_PATHS} combinations of a listener and a member.")
     for pool in tree.all(POOL):
         _check_pool(tree, pool)
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import msgspec
 
-from nova0.controller.balancer import certificates, profiles
+from nova0.controller.balancer import addresses, certificates, profiles
 from nova0.controller.balancer.kinds import LISTENER, MEMBER, MONITOR, POLICY, POOL, RULE
 from nova0.controller.balancer.settings import Values
 from nova0.controller.balancer.tables import BalancerRow
@@ -35,6 +35,7 @@ def view(host: str, id: str, state_dir: Path) -> BalancerView | None:
         "revision": row.revision,
         "port_ids": sorted((one.id for one in balancer_ports.of(id)), key=lambda one: one != row.vip_port_id),
         "vips": tree.vips,
+        "host_addresses": sorted(addresses.host_addresses()),
         "listeners": [_listener(tree, one, pem) for one in tree.enabled(row, LISTENER)],
         "pools": [_pool(tree, one, pem) for one in tree.all(POOL) if row.settings["admin_state_up"]],
     }

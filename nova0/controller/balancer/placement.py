@@ -82,7 +82,7 @@ def drain(id: str, leaving: str, hosts: set[str]) -> str:
     if (row := BalancerRow.one("id", id)) is None:
         raise NotFound.of("Load balancer", id)
     if fault := row.fault or row.stranded:  # The old host may still run an earlier revision, which a move would end.
-        raise Conflict(f"The load balancer has failed on {row.host}: {fault}")
+        raise Conflict(f"The load balancer has failed on {row.host}: {fault} To move it anyway, request its failover.")
     if row.host == leaving:
         place(row, hosts - {leaving})
     return row.host if row.applied == row.revision else ""

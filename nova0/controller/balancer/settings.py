@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
+import ssl
 from collections.abc import Mapping
 from ipaddress import ip_address, ip_network
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, get_args
 
 import msgspec
 from msgspec import Meta
@@ -99,10 +100,17 @@ class WithTls(Resource, kw_only=True):
     tls_versions: Annotated[list[types.TlsVersion], Meta(max_length=4)] | None = None
     alpn_protocols: Annotated[list[types.Alpn], Meta(max_length=3)] | None = None
 
-    def set_tls_defaults(self, *alpn: types.Alpn) -> None:
+    def check_tls(self) -> None:
         self.tls_ciphers = self.tls_ciphers or DEFAULT_CIPHERS
         self.tls_versions = self.tls_versions or ["TLSv1.2", "TLSv1.3"]
-        self.alpn_protocols = self.alpn_protocols or list(alpn)
+        self.alpn_protocols = self.alpn_protocols or ["h2", "http/1.1", "http/1.0"]
+        minors = {get_args(types.TlsVersion).index(one) for one in self.tls_versions}
+        require(max(minors) - min(minors) < len(minors), "tls_versions must be consecutive")
+        if older := [one for one in self.tls_ciphers.split(":") if not one.startswith("TLS_")]:
+            try:
+                ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).set_ciphers(":".join(older))
+            except ssl.SSLError:
+                raise ValueError("tls_ciphers selects no cipher of OpenSSL") from None
 
 
 class Listener(WithTls, kw_only=True):
@@ -132,7 +140,7 @@ class Listener(WithTls, kw_only=True):
         if self.protocol == "TERMINATED_HTTPS":
             has_certificate = self.default_tls_container_ref or self.sni_container_refs
             require(has_certificate, "TERMINATED_HTTPS needs default_tls_container_ref or sni_container_refs")
-            self.set_tls_defaults("h2", "http/1.1", "http/1.0")
+            self.check_tls()
         else:
             reason = "needs the protocol TERMINATED_HTTPS"
             self.refuse(reason, "default_tls_container_ref", "sni_container_refs", "client_ca_tls_container_ref")
@@ -173,7 +181,7 @@ class Pool(WithTls, kw_only=True):
     def check(self) -> None:
         if self.tls_enabled:
             require(self.protocol != "UDP", "tls_enabled does not apply to UDP")
-            self.set_tls_defaults("h2", "http/1.1", "http/1.0")
+            self.check_tls()
         if not self.ca_tls_container_ref:
             self.refuse("needs ca_tls_container_ref", "crl_container_ref")
         if persistence := self.session_persistence:
