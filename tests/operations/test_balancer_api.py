@@ -257,3 +257,25 @@ def test_a_takeover_needs_no_secret_and_the_copies_are_encrypted(api, admin, wor
     api("PUT", f"listeners/{view.listeners[0].id}", listener={"sni_container_refs": []})
     [(sealed,)] = world.sql("SELECT sealed FROM balancer_certificate")
     assert "PRIVATE" not in f"{sealed}{view}"
+
+
+@pytest.mark.full
+def test_every_attribute_refuses_odd_values_or_passes_them_to_the_host(api):
+    made = api.create()
+    [listener], [pool] = made["listeners"], made["pools"]
+    policy = api("POST", "l7policies", l7policy={"listener_id": listener["id"], "action": "REJECT", "rules": [RULE]})
+    for key, path in {
+        "rule": f"l7policies/{policy['id']}/rules/{policy['rules'][0]['id']}",
+        "l7policy": f"l7policies/{policy['id']}",
+        "member": f"pools/{pool['id']}/members/{pool['members'][0]['id']}",
+        "healthmonitor": f"healthmonitors/{pool['healthmonitor_id']}",
+        "pool": f"pools/{pool['id']}",
+        "listener": f"listeners/{listener['id']}",
+        "loadbalancer": f"loadbalancers/{made['id']}",
+    }.items():
+        for name in api("GET", path):
+            for value in (0, -2, 1 << 63, 0.5, True, "nan", "ü", [None], [[]], {}, {"type": []}, None):
+                answer = api.request("PUT", path, {key: {name: value}})
+                assert answer.status_code in (200, 400), (key, name, value, answer.text)
+                if answer.ok:
+                    api.wait(made)

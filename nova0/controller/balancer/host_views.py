@@ -39,7 +39,10 @@ def view(host: str, id: str, state_dir: Path) -> BalancerView | None:
         "listeners": [_listener(tree, one, pem) for one in tree.enabled(row, LISTENER)],
         "pools": [_pool(tree, one, pem) for one in tree.all(POOL) if row.settings["admin_state_up"]],
     }
-    return msgspec.convert(values, BalancerView)
+    try:
+        return msgspec.convert(values, BalancerView)
+    except msgspec.ValidationError as error:  # The host reports this, so that the status does not stay pending.
+        raise NetworkError(f"load balancer {id} has invalid settings: {error}") from None
 
 
 def _decrypted(id: str, state_dir: Path) -> Pem:

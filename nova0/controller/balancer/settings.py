@@ -147,6 +147,7 @@ class Listener(WithTls, kw_only=True):
             self.refuse(reason, "tls_ciphers", "tls_versions", "alpn_protocols", "hsts_max_age")
             for header in self.insert_headers:
                 require(not header.startswith("X-SSL"), f"the header {header} {reason}")
+            self.hsts_max_age = None
         if self.protocol not in HTTP_LISTENERS:
             self.refuse("needs the protocol HTTP or TERMINATED_HTTPS", "insert_headers")
         if not self.client_ca_tls_container_ref:
@@ -226,6 +227,7 @@ class Monitor(Resource, kw_only=True):
     domain_name: types.Domain | None = None
 
     def check(self) -> None:
+        require(self.http_version in (None, 1.0, 1.1), "http_version must be 1.0 or 1.1")
         if self.type not in ("HTTP", "HTTPS"):
             names = ("http_method", "url_path", "expected_codes", "http_version", "domain_name")
             self.refuse("needs the type HTTP or HTTPS", *names)
@@ -234,7 +236,6 @@ class Monitor(Resource, kw_only=True):
         self.expected_codes = self.expected_codes or "200"
         ends = self.expected_codes.split("-")
         require(ends == sorted(ends), "the range in expected_codes must begin with the lower code")
-        require(self.http_version in (None, 1.0, 1.1), "http_version must be 1.0 or 1.1")
         if self.http_version != 1.1:
             self.refuse("needs http_version 1.1", "domain_name")
 

@@ -6,6 +6,8 @@ from collections.abc import Collection
 from functools import partial
 from typing import Any
 
+import msgspec
+
 from nova0.controller.api import paging
 from nova0.controller.api.request import Query, Request
 from nova0.controller.balancer.kinds import Kind
@@ -32,8 +34,16 @@ _ALIASES = {
 
 
 def schema_of(key: str, kind: Kind) -> Values:
-    """Return the names of a kind's attributes as a schema for the OpenAPI document. The service checks the values."""
-    return v.obj({key: v.obj({name: {} for name in kind.schema.__struct_fields__}, extra=True)}, [key])
+    """Return the types of a kind's own attributes for the OpenAPI document. The service checks the values."""
+    _, definitions = msgspec.json.schema_components([kind.schema], ref_template="{name}")
+
+    def inlined(schema: Any) -> Any:
+        if isinstance(schema, dict):  # The patterns have Python's syntax, so they are left out.
+            found = definitions.get(schema.get("$ref", ""), schema)
+            return {name: inlined(one) for name, one in found.items() if name != "pattern"}
+        return [inlined(one) for one in schema] if isinstance(schema, list) else schema
+
+    return v.obj({key: v.obj(inlined(definitions[kind.schema.__name__]["properties"]), extra=True)}, [key])
 
 
 def body_of(request: Request, key: str, kind: type = dict) -> Any:

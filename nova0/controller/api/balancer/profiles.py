@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any, get_args
 
 from nova0.controller.api.balancer import listing
@@ -21,7 +22,7 @@ class _Collection:
 
     def __init__(self, kind: Kind) -> None:
         key, item, reader = kind.name, f"{kind.path}/<id>", profiles.reading_role(kind)
-        id_key, takes = "name" if kind is profiles.ZONE.kind else "id", listing.schema_of(key, kind)
+        id_key, takes = "name" if kind is profiles.ZONE.kind else "id", partial(listing.schema_of, key, kind)
 
         def view(row: BalancerProfileRow) -> Values:
             return {id_key: row.id, **row.settings}

@@ -18,7 +18,7 @@ class _Collection:
 
     def __init__(self, kind: Kind) -> None:
         key, plural, item = "rule" if kind is RULE else kind.name, kind.path.rpartition("/")[2], f"{kind.path}/<id>"
-        takes, returns = listing.schema_of(key, kind), {key: dict}
+        takes, returns = partial(listing.schema_of, key, kind), {key: dict}
 
         @route("GET", kind.path, query=listing.QUERY, query_open=True, returns={plural: list})
         def index(request: Request, parent_id: str = "") -> dict[str, Any]:

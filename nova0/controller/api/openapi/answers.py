@@ -78,4 +78,4 @@ def _like(example: Any) -> Schema:
         return with_members({name: _like(value) for name, value in example.items()})
     if isinstance(example, list):
         return {"type": "array", "minItems": 1, "items": _like(example[0])}
-    return {"const": example} if isinstance(example, int) else schema_of(type(example))
+    return {"const": example} if isinstance(example, int | None) else schema_of(type(example))
