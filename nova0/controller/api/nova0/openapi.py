@@ -64,7 +64,7 @@ def document(request: Request) -> dict[str, Any]:
     }
 
 
-@lru_cache(16)  # all take a second
+@lru_cache(2 * sum(len(api.mounts) for api in registry.apis().values()))  # A whole document takes a second.
 def _described(api: Service, version: Version) -> tuple[dict[str, Any], dict[str, Any]]:
     """Its paths, and the errors to which they refer."""
     paths: dict[str, dict[str, Any]] = {}
