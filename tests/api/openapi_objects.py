@@ -49,6 +49,9 @@ MADE = {
     "class-lists": (ADMIN, "POST", "/nova0/v1/class-lists/preview", {"text": "kim"}, None),
     "exposed-ports": (OWN, "POST", "/nova0/v1/exposed-ports", {"exposed_port": {"server_id": "$servers", "port": 80}},
                       "exposed_port.id"),
+    "secrets": (OWN, "POST", "/key-manager/v1/secrets", {"payload": "a", "payload_content_type": "text/plain"},
+                "secret_ref"),
+    "containers": (OWN, "POST", "/key-manager/v1/containers", {"type": "generic"}, "container_ref"),
     "tiny": (OWN, "GET", IM + "/images?name=tiny", None, "images.0.id"),
     "images": (OWN, "POST", IM + "/images", {"name": "$new", "disk_format": "raw", "container_format": "bare",
                                              "tags": ["one"], "one": "1"}, "id"),
@@ -161,7 +164,7 @@ BY_NAME = {  # of a variable or a field, where the part of the path before it do
     "resource_provider_generation": "generation", "resource_class": "resource_classes", "consumer_id": "consumers",
     "server_uuid": "servers", "binary": "binary", "resources": "resources", "consumer_generation": "first",
     "volume_id": "volumes", "volume_uuid": "volumes", "volumeId": "volumes", "instance_uuid": "servers",
-    "vol_type_id": "types",
+    "vol_type_id": "types", "secret_ref": "secrets",
 }  # fmt: skip
 OF_ONESELF = re.compile("/users/{user_id}/(application_credentials|access_rules|credentials)")
 
@@ -266,7 +269,7 @@ class Objects:
         if kind == "images" and (turn := next(self._turns) % 3):  # queued, active and staged by turns
             octets = {"Content-Type": "application/octet-stream"}
             self._sessions[who].put(f"{url}/{found}/{'file' if turn == 1 else 'stage'}", bytes(512), headers=octets)
-        return found
+        return found.rpartition("/")[2] if where.endswith("_ref") else found
 
     def _filled(self, value, new: str):
         if isinstance(value, str):

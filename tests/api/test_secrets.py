@@ -100,7 +100,7 @@ def test_roles_and_acls_decide_who_reads_a_payload(cloud):
         attempts = http.delete(path), http.delete(f"{path}/acl"), http.put(f"{path}/acl", {})
         assert {one.status_code for one in (*attempts, http.put(f"{path}/metadata", {"metadata": {}}))} == {403}
     ok(cloud.stranger.post(f"{V1}/containers", {"type": "generic", "secret_refs": [{"secret_ref": path}]}), 404)
-    ok(cloud.demo.delete(f"{path}/acl"))
+    assert ok(cloud.demo.delete(f"{path}/acl")) == {}
     assert (allowed("/payload"), listing("&acl_only=true")) == ({"demo", "peer"}, set())
 
 

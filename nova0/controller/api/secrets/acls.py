@@ -37,5 +37,6 @@ def change(request: Request, id: str) -> dict[str, Any]:
 
 @route("DELETE", "/secrets/<id>/acl", needs="member")
 @route("DELETE", "/containers/<id>/acl", needs="member")
-def delete(request: Request, id: str) -> None:
+def delete(request: Request, id: str) -> dict[str, Any]:
     acls.delete(request, views.table_of(request), id)
+    return {}  # Some clients decode the body.
