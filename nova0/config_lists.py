@@ -8,7 +8,7 @@ import re
 # The items of these options never contain spaces or quotes. They are named here by section, because a file is parsed
 # before its options are declared. Every other list keeps the syntax of oslo.config.
 WORD_LISTS = {
-    "DEFAULT": ("custom_resources", "exposed_port_ranges", "traits"),
+    "DEFAULT": ("custom_resources", "exposed_port_ranges", "guest_allowed_endpoints", "traits"),
     "api": ("enabled_apis", "enabled_ssl_apis", "own_ports", "wsgi_filters"),
     "aws": ("apis", "s3_domains"),
     "baremetal": ("ignored_storage_controllers",),

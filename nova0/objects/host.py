@@ -189,6 +189,7 @@ class HostState(msgspec.Struct, kw_only=True):
     underlay: UnderlayEnd | None = None  # None: its tunnels are clear text
     carries: Carries = Carries()
     guest_nat: Literal["all", "internet", "none"] = "internet"  # its option
+    guest_allowed_endpoints: Annotated[tuple[Word, ...], Meta(max_length=MOST)] = ()  # Each is ADDRESS:PORT.
     cpu_info: Described = {}
     hardware: Hardware = Hardware()
     # (arch, hypervisor type, vm mode)

@@ -9,6 +9,7 @@ import pytest
 
 from nova0.controller.network.trace import walk
 from nova0.controller.network.trace.rules import Packet
+from nova0.host.network.firewall import endpoints
 from nova0.objects.network.routers import FloatingAddress, PortForwarding
 from nova0.objects.network.topology import PROTOCOLS, AddressPair, Route, Rule
 from tests.vm.networks import EGRESS, PING, PING6, network_driver, python, tcp
@@ -69,6 +70,9 @@ class Views:
 
     def guest_nat(self, host):
         return self.nat.get(host, "internet")
+
+    def allowed_endpoints(self, host):
+        return endpoints.allowed()
 
     def may_see(self, thing):
         return True

@@ -85,7 +85,7 @@ declare(
             choices=["all", "internet", "none"],
             help="Destinations outside their network that servers can reach through source NAT on this host. internet: "
             "everything except the cluster's machines; all: those machines too; none: nothing. This host itself is "
-            "never reachable.",
+            "reachable only at guest_allowed_endpoints.",
         ),
     ]
 )

@@ -14,6 +14,7 @@ from nova0.config import CONF, declare
 from nova0.host.compute.host_metrics import HostMetrics
 from nova0.host.disk.shared_storage import SharedStorage
 from nova0.host.guests import lease  # noqa: F401  (it declares what is read here)
+from nova0.host.network.firewall import endpoints
 from nova0.host.virt import capabilities
 from nova0.host.virt.driver import Driver
 from nova0.mesh.errors import BadArguments
@@ -146,6 +147,7 @@ class Resources:
             service_version=SERVICE_VERSION,
             run_id=self._run_id,
             guest_nat=self._guest_nat,
+            guest_allowed_endpoints=endpoints.allowed()[:MOST],
             auto_evacuate=CONF.auto_evacuate,
             need_fencing=self._need_fencing(),
             permits_post_copy=CONF.libvirt.live_migration_permit_post_copy,

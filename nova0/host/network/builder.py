@@ -17,7 +17,7 @@ from nova0.config import CONF, declare
 from nova0.host.network import dhcp_checksums, forwarding, host_dns, links
 from nova0.host.network.bridge import Bridges
 from nova0.host.network.dnsmasq import Dhcp, Place
-from nova0.host.network.firewall import packets
+from nova0.host.network.firewall import endpoints, packets
 from nova0.host.network.firewall.host import Firewall
 from nova0.host.network.gateway import UPLINKS, Gateways, Namespaces
 from nova0.host.network.network_driver import NetworkDriver
@@ -215,7 +215,7 @@ class Builder(NetworkDriver):
         views = sorted((self._views | {view.id: view for view in coming}).values(), key=lambda view: view.id)
         carried = [packets.Carried(view, self._gateways.number(view.id), self._gateways.pair(view)) for view in views]
         ends = ipv4_of(neighbour.tunnel_address for view in views for neighbour in view.neighbours)
-        ways = packets.Ways(self.guest_nat, self._members | ends, CONF.max_connections_per_project)
+        ways = packets.Ways(self.guest_nat, self._members | ends, CONF.max_connections_per_project, endpoints.allowed())
         nics = forwarding.table(self._seen.every.values()) if self._forwarding.enabled_by_nova0() else None
         self._firewall.load(carried, self._routers.with_uplink, ways, nics)
 

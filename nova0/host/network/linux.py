@@ -24,7 +24,7 @@ from nova0.host.network.balancers.driver import Balancer
 from nova0.host.network.bridge import same_network
 from nova0.host.network.builder import Builder
 from nova0.host.network.dnsmasq import Dhcp
-from nova0.host.network.firewall import conntrack, nft, packets, probe
+from nova0.host.network.firewall import conntrack, endpoints, nft, packets, probe
 from nova0.host.network.firewall.monitor import FirewallMonitor
 from nova0.host.network.kernel_events import KernelEvents
 from nova0.host.network.namespace import Namespace
@@ -190,9 +190,9 @@ class LinuxNetworkDriver(Builder):
         return LinuxBalancer(balancer_id, networks, slots.owned_by(self.directory).get(balancer_id))
 
     def _host_addresses(self) -> frozenset[str]:
-        """Return the addresses of this machine, and the mesh addresses of the others."""
+        """Return the addresses of this machine, the mesh addresses of the others, and those of allowed endpoints."""
         own = (one.partition("/")[0] for device in self._seen.others for one in device.addresses | device.global_ipv6)
-        return self._members.union(own)
+        return self._members.union(own, (one.partition(":")[0] for one in endpoints.allowed()))
 
     def ipv4_addresses(self) -> list[str]:
         own = (one for device in self._seen.others for one in device.addresses if not one.startswith("127."))

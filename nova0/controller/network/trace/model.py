@@ -41,6 +41,9 @@ class Model(Protocol):
     def guest_nat(self, host: str) -> str:
         """That host's option."""
 
+    def allowed_endpoints(self, host: str) -> list[str]:
+        """Return that host's option guest_allowed_endpoints."""
+
     def may_see(self, thing: NetworkView | RouterView | Port) -> bool: ...
 
     def group(self, port: Port, rule: Rule | None = None) -> tuple[str, str] | None:
@@ -70,6 +73,9 @@ class StoreModel:
 
     def guest_nat(self, host: str) -> str:
         return str(host_records.reported("guest_nat").get(host, "internet"))
+
+    def allowed_endpoints(self, host: str) -> list[str]:
+        return list(host_records.reported("guest_allowed_endpoints").get(host, ()))
 
     def may_see(self, thing: NetworkView | RouterView | Port) -> bool:
         table = PortRow if isinstance(thing, Port) else RouterRow if isinstance(thing, RouterView) else NetworkRow

@@ -342,14 +342,23 @@ class _Walk:
             self._drop("nat", "outbound traffic to link-local addresses and to UDP ports 68 and 4789 is blocked")
         target = next((one for one in model.routers_at(packet.destination) if self._reaches(one)), None)
         holder = _translating(target, packet.destination) if target else None
-        if by_host and nat == "none" and holder != self.host:
+        is_allowed = packet.protocol == TCP and f"{packet.destination}:{packet.port}" in model.allowed_endpoints(
+            self.host
+        )
+        if is_allowed:
+            self._hop("nat", "guest_allowed_endpoints on the host allows this destination")
+        elif by_host and nat == "none" and holder != self.host:
             self._drop("nat", "the host blocks outbound traffic (guest_nat=none)", "change guest_nat on the host")
-        if model.shows_hosts and packet.destination in machines.values():
+        elif model.shows_hosts and packet.destination in machines.values():
             if packet.destination == machines.get(self.host):
-                self._drop("nat", "guest traffic to the host itself is blocked")
+                self._drop(
+                    "nat", "guest traffic to the host itself is blocked", "see the option guest_allowed_endpoints"
+                )
             if nat == "internet":
                 self._drop("nat", "guest traffic to the cluster's machines is blocked", "set guest_nat=all on the host")
-        if by_host:
+        if by_host and is_allowed and packet.destination == machines.get(self.host):
+            self._hidden = None if self._left_by else packet.source  # The host sees the router or its own uplink.
+        elif by_host:
             address = machines.get(self.host, UPLINKS)
             self._hidden = None if model.shows_hosts else address
             self.packet = replace(packet, source=address)

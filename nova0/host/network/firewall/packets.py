@@ -35,6 +35,7 @@ class Ways:
     guest_nat: str = INTERNET
     members: frozenset[str] = field(default_factory=frozenset)
     max_connections: int = 0  # This limit applies to each project; 0 disables it.
+    endpoints: tuple[str, ...] = ()  # Guests may reach each ADDRESS:PORT, even on this host.
 
 
 def table(carried: Sequence[Carried], routers: Sequence[RouterView], ways: Ways) -> Table:
@@ -53,20 +54,28 @@ def table(carried: Sequence[Carried], routers: Sequence[RouterView], ways: Ways)
         "insides": Set.of("type ipv4_addr", [*(inside for _, inside in uplinks), *off_link]),
         "members": Set.of("type ipv4_addr", ways.members),
     }
-    made = Table(sets, _bridged() | _forwarded(ways))
+    made = Table(sets, _bridged(ways) | _forwarded(ways))
     if ways.max_connections:
         made.add(connection_limits.table((one.view for one in carried), ways.max_connections))
         made.chains["marking"].insert(0, f"ct status & confirmed == 0 jump {connection_limits.CHAIN}")
     return made
 
 
-def _bridged() -> dict[str, list[str]]:
+def _allowed(ways: Ways) -> list[str]:
+    """Return the rule that accepts the packets of uplinks and routers for the allowed endpoints."""
+    endpoints = ", ".join(one.replace(":", " . ") for one in ways.endpoints)
+    rule = f"ip daddr . tcp dport {{ {endpoints} }} iifname . ip saddr @sources ip saddr != @members accept"
+    return [rule] if endpoints else []
+
+
+def _bridged(ways: Ways) -> dict[str, list[str]]:
     return {
         "arriving": [
             hook("filter", "prerouting", "raw"),
             _FROM_OTHER_DEVICES,
             f"meta mark {marks.UNTRACKED} notrack accept",  # The kernel ignores notrack once a zone is set.
             "ct zone set iifname map @zones accept",
+            *_allowed(ways),
             "iifname @uplinks fib daddr type local drop",  # before a port of the host's own is handed on
         ],
         "mark_replies": [f"ct direction reply meta mark set {marks.REPLY}"],
@@ -102,6 +111,7 @@ def _forwarded(ways: Ways) -> dict[str, list[str]]:
             "iifname @routers ct status dnat drop",  # a port of the host's own, handed on to a container say
             "oifname @uplinks drop",
             f"ip daddr {LINK_LOCAL} drop",
+            *_allowed(ways),
             *(["ip daddr @members drop"] if ways.guest_nat == INTERNET else []),
             *(["ip saddr @insides oifname != @routers drop"] if ways.guest_nat == NONE else []),
             "accept",
@@ -121,6 +131,7 @@ def _forwarded(ways: Ways) -> dict[str, list[str]]:
             hook("filter", "input", "filter"),
             _FROM_OTHER_DEVICES,
             "iifname @bridges drop",
+            *_allowed(ways),
             "iifname @uplinks drop",
             "iifname @routers ct direction reply accept",
             "iifname @routers drop",
