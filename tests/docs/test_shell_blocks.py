@@ -58,6 +58,8 @@ def test_the_commands_of_a_page_succeed(machines, page, tmp_path):
     assert blocks
     for name, group in groupby(blocks, key=lambda block: block[0]):
         script = "".join(text for _, text in group).replace("/srv/", f"{tmp_path}/")
+        if page.endswith("kubernetes.md"):  # This cloud is on loopback and cannot download an image.
+            script = script.replace("--kubernetes", "--kubernetes --local").replace("launch debian", "launch tiny")
         done = subprocess.run(
             ["bash", "-euxo", "pipefail", "-c", script],
             env=machines[name].environment,
