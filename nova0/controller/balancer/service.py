@@ -57,6 +57,8 @@ def get(caller: Caller, kind: Kind, id: str, format: Format[T], parent_id: str =
 def create(caller: Caller, kind: Kind, values: Values, format: Format[T], parent_id: str = "") -> T:
     """Create a resource with all that is nested in it. Without `parent_id`, the values name the parent."""
     caller = kind.authorize(caller, "POST")
+    if (parent := kind.parent) and any(certificates.references(values)):  # Check the owner before any secret.
+        caller.store.read(lambda: _pop_parents(caller, kind, parent, dict(values), parent_id))
     sealed = certificates.read(caller, values)
 
     def transaction(caller: Caller) -> T:
@@ -74,6 +76,8 @@ def create(caller: Caller, kind: Kind, values: Values, format: Format[T], parent
 
 def update(caller: Caller, kind: Kind, id: str, changes: Values, format: Format[T], parent_id: str = "") -> T:
     caller = kind.authorize(caller, "PUT", "/<id>")
+    if any(certificates.references(changes)):
+        caller.store.read(lambda: find(caller, kind, id, parent_id))
     sealed = certificates.read(caller, changes)
 
     def transaction(caller: Caller) -> T:
@@ -177,14 +181,20 @@ def _split(values: Values, *names: str) -> tuple[Values, Values]:
     return {key: one for key, one in values.items() if key not in given}, {name: checked[name] for name in given}
 
 
-def _insert_part(caller: Caller, kind: Kind, parent: Kind, values: Values, parent_id: str) -> tuple[Change, Part]:
+def _pop_parents(caller: Caller, kind: Kind, parent: Kind, values: Values, parent_id: str) -> tuple[Tree, str, str]:
+    """Return a new part's tree, its parent's ID and, for a pool, its listener's ID. Remove both IDs from `values`."""
     parent_id = parent_id or str(values.pop(f"{parent.name}_id", None) or "")
     listener_id = str(values.pop("listener_id", None) or "") if kind is POOL else ""
     if not (parent_id or listener_id):
         raise BadRequest(f"Invalid {kind.title}: specify {parent.name}_id{' or listener_id' if kind is POOL else ''}.")
     tree = find(caller, LISTENER, listener_id, parent_id) if listener_id else find(caller, parent, parent_id)
+    return tree, parent_id or tree.row.id, listener_id
+
+
+def _insert_part(caller: Caller, kind: Kind, parent: Kind, values: Values, parent_id: str) -> tuple[Change, Part]:
+    tree, parent_id, listener_id = _pop_parents(caller, kind, parent, values, parent_id)
     change = Change(caller, tree)
-    part = change.add(kind, tree.node(parent_id or tree.row.id), values)
+    part = change.add(kind, tree.node(parent_id), values)
     if listener_id:
         if other := tree.parts[listener_id].settings["default_pool_id"]:
             raise Conflict(f"Listener {listener_id} already has the default pool {other}.")
