@@ -12,17 +12,28 @@ from pathlib import Path
 REPO = Path(__file__).resolve().parents[2]
 FOLDER = Path(os.environ.get("NOVA0_CONFORMANCE_VENV", REPO / ".venv-conformance"))
 SDK = "openstacksdk==4.22.0"
+OSC = "python-openstackclient==10.5.0"
+TEMPEST = "tempest==47.0.0"
 CLIENTS = (
-    SDK, "python-openstackclient==10.5.0", "python-novaclient==18.13.1", "python-glanceclient==4.13.0",
+    SDK, OSC, "python-novaclient==18.13.1", "python-glanceclient==4.13.0",
     "python-cinderclient==9.10.0", "osc-placement==4.9.1", "keystoneauth1==5.20.0", "apache-libcloud==3.9.1",
     # what their tests import
-    "tempest==47.0.0", "oslotest==6.2.0", "testscenarios==0.7.0", "requests-mock==1.12.1", "ddt==1.7.2",
+    TEMPEST, "oslotest==6.2.0", "testscenarios==0.7.0", "requests-mock==1.12.1", "ddt==1.7.2",
+)  # fmt: skip
+OCTAVIA = (
+    SDK, OSC, "python-octaviaclient==3.15.0", "python-barbicanclient==7.6.0", TEMPEST, "octavia-tempest-plugin==3.5.0",
+    "barbican-tempest-plugin==4.6.0",  # It declares the option without which Octavia's TLS tests are skipped.
 )  # fmt: skip
 
 
 def clients() -> Path:
     """The programs of the environment that the Python clients share."""
     return from_pypi("clients", *CLIENTS)
+
+
+def octavia() -> Path:
+    """Return the programs of the environment that has the Tempest plugins and clients of Octavia and Barbican."""
+    return from_pypi("octavia", *OCTAVIA)
 
 
 def from_pypi(name: str, *pins: str) -> Path:

@@ -5,7 +5,7 @@ import shutil
 from collections.abc import Iterator
 
 import installs
-from results import DATA, FAILED, PASSED
+from results import DATA, FAILED, PASSED, Outcomes
 from two_hosts import TwoHosts
 
 from suites import Choice
@@ -19,14 +19,19 @@ IMPORTED = (
 )
 
 
-def steps(cloud: TwoHosts, choice: Choice) -> Iterator[tuple[str, dict[str, tuple[str, str]]]]:
+def steps(cloud: TwoHosts, choice: Choice) -> Iterator[tuple[str, Outcomes]]:
+    (cloud.folder / "disk.raw").write_bytes(bytes(4096))
+    yield "opentofu", journey(cloud, "opentofu.tf", "0 added, 4 changed, 0 destroyed", IMPORTED)
+
+
+def journey(cloud: TwoHosts, file: str, changes: str, imported: tuple[str, ...]) -> Outcomes:
+    """Apply a configuration and its second revision, import some of its resources again, and destroy it."""
     prefix = installs.from_conda_forge("opentofu", "opentofu=1.11.5", "terraform-provider-openstack=1.31.0")
     plugins = next(prefix.glob("**/hashicorp/openstack")).parents[2]
     source = next(plugins.glob("*/hashicorp/openstack")).relative_to(plugins)
     providers = {"terraform": {"required_providers": {"openstack": {"source": str(source)}}}}
     (cloud.folder / "providers.tf.json").write_text(json.dumps(providers))
-    (cloud.folder / "disk.raw").write_bytes(bytes(4096))
-    shutil.copy(DATA / "journeys/opentofu.tf", cloud.folder)
+    shutil.copy(DATA / "journeys" / file, cloud.folder)
     environment = {"OS_CLOUD": "devstack", "TF_CLI_ARGS": "-no-color", "TF_INPUT": "0"}
     outcomes = {}
 
@@ -38,14 +43,14 @@ def steps(cloud: TwoHosts, choice: Choice) -> Iterator[tuple[str, dict[str, tupl
     check("apply", "Apply complete!", "apply", "-auto-approve")
     check("the plan is empty", "No changes.", "plan")
     environment["TF_VAR_revision"] = "2"
-    check("change in place", "0 added, 4 changed, 0 destroyed", "apply", "-auto-approve")
+    check("change in place", changes, "apply", "-auto-approve")
     check("the plan is empty after the change", "No changes.", "plan")
     state = json.loads((cloud.folder / "terraform.tfstate").read_text())
     for resource in state["resources"]:
-        if (address := f"{resource['type']}.{resource['name']}") in IMPORTED:
+        if (address := f"{resource['type']}.{resource['name']}") in imported:
             check(f"forget {address}", "Successfully removed", "state", "rm", address)
             resource_id = resource["instances"][0]["attributes"]["id"]
             check(f"import {address}", "Import successful!", "import", address, resource_id)
     check("the plan is empty after the imports", "No changes.", "plan")
     check("destroy", "Destroy complete!", "destroy", "-auto-approve")
-    yield "opentofu", outcomes
+    return outcomes

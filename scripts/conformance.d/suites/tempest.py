@@ -33,16 +33,20 @@ def outcomes(ids, output):
     return found
 
 
+def settings(cloud):
+    """Return the text of tempest.conf for this cloud."""
+    aliases = ",".join(one["alias"] for one in cloud.admin.get("network", "/extensions")["extensions"])
+    template = (DATA / "tempest.conf").read_text()
+    for old, new in cloud.tempest_changes:
+        template = template.replace(old, new)
+    return template.format(folder=cloud.folder, images=cloud.images, public=cloud.public, aliases=aliases, **cloud.auth)
+
+
 def _tempest(cloud, *words):
     folder = cloud.folder
     configuration = folder / "tempest.conf"
     if not configuration.exists():
-        aliases = ",".join(one["alias"] for one in cloud.admin.get("network", "/extensions")["extensions"])
-        template = (DATA / "tempest.conf").read_text()
-        for old, new in cloud.tempest_changes:
-            template = template.replace(old, new)
-        values = {"folder": folder, "images": cloud.images, "public": cloud.public, "aliases": aliases}
-        configuration.write_text(template.format(**values, **cloud.auth))
+        configuration.write_text(settings(cloud))
         cloud.run("tempest", "init", folder / "tempest")
     return cloud.run("tempest", "run", "--config-file", configuration, *words, cwd=folder / "tempest")
 
