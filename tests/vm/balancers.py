@@ -77,7 +77,7 @@ class Backend:
             link.makefile("rb") as stream,
         ):
             proxy = ""
-            while line := stream.readline().decode():
+            while line := stream.readline().decode("latin-1"):
                 if line.startswith("PROXY "):
                     proxy = f"v1 {line.split()[2]}"
                 elif line == "\r\n":
@@ -138,6 +138,9 @@ class Balanced:
     @property
     def slot(self):
         return self.balancer._slot
+
+    def pids(self) -> list[int]:
+        return list(self.slot.processes())
 
     def backends(self, place, names: str = "ab", address: str = "", **more) -> list[Backend]:
         self._backends += (made := [Backend(place, address or place.port.ip, name, **more) for name in names])

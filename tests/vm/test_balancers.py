@@ -12,7 +12,7 @@ import gevent
 import pytest
 from msgspec.structs import replace
 
-from nova0.host.network.balancers import data_path, haproxy
+from nova0.host.network.balancers import data_path, haproxy, slots
 from nova0.host.network.dnsmasq import Dhcp
 from nova0.objects.network.balancers import L7Policy, L7Rule, Persistence
 from tests.vm.balancers import OPEN, Balanced, a_listener, a_monitor, a_pool, exchange, request
@@ -158,7 +158,8 @@ def test_persistence_survives_changes(lb, protocol, kind):
     cookies = {} if udp else {"Cookie": "; ".join(lb.get().headers.get_all("Set-Cookie"))}
     assert lb.names(1, udp=udp) == {"b": 1}
     for weight in (1, 2, 3):
-        lb.set(listener, replace(pool, members=(lb.a.member(weight=weight), lb.b.member(weight=0))))
+        lb.attempt(listener, replace(pool, members=(lb.a.member(weight=weight), lb.b.member(weight=0))))
+        wait_until(lambda: lb.state().revision == lb.view.revision and len(lb.pids()) <= 1)
         assert lb.names(4, cookies, udp) == {"b": 4}
     lb.set(listener, replace(pool, members=(lb.a.member(),)))
     assert lb.names(4, cookies, udp) == {"a": 4}
@@ -177,7 +178,28 @@ def test_udp_flows_are_counted_and_leave_a_removed_member(lb, monkeypatch):
     counted = lb.state().statistics[listener.id]
     assert (counted.active_connections, counted.total_connections) == (1, 2)
     assert (counted.bytes_in, counted.bytes_out) == (3 * 33, 3 * 29)
-    assert lb.slot.pids() == []
+
+
+@pytest.mark.parametrize("to_ipv6", [False, pytest.param(True, marks=long)])
+def test_udp_reaches_members_of_the_other_ip_version(lb, site, to_ipv6, monkeypatch):
+    monkeypatch.setattr(data_path, "SLOW_POLL_S", 0)
+    a, b = lb.backends(site.guest, address=site.guest.port.addresses[to_ipv6].ip)
+    listener, where = (
+        lb.serve(pool := a_pool(a, b, protocol="UDP")),
+        {"udp": True, "address": lb.view.vips[not to_ipv6]},
+    )
+    assert lb.names(**where) == {"a": 2, "b": 2}
+    counted, pids = lb.state().statistics[listener.id], lb.pids()
+    assert (counted.total_connections, counted.active_connections, counted.bytes_in - counted.bytes_out) == (4, 4, 16)
+    with lb.connect(**where) as flow:
+        assert exchange(flow) == exchange(flow) == "a"
+        lb.restart_agent()
+        lb.set(listener, replace(pool, members=(b.member(),)))
+        assert (exchange(flow), lb.pids()) == ("b", pids)
+        lb.slot.kill()
+        assert (lb.state().error, exchange(flow)) == ("", "b")
+    lb.set(listener, pool, vips=(lb.view.vips[to_ipv6],))
+    assert lb.pids() == []
 
 
 def test_changes_drop_no_connection_and_lose_no_count(lb):
@@ -199,7 +221,7 @@ def test_changes_drop_no_connection_and_lose_no_count(lb):
         assert request(held).status == request(idle).status == 200
         assert lb.state().statistics[stream.id].active_connections == 1
     assert set(statuses) == {200}
-    wait_until(lambda: lb.state() and len(lb.slot.pids()) == 1)
+    wait_until(lambda: lb.state() and len(lb.pids()) == 1)
     state = lb.state()
     assert (state.statistics[web.id].total_connections, state.counted_since) == (len(statuses) + 1, since)
     assert state.statistics[stream.id].bytes_in == 2 * len("GET / HTTP/1.1\r\nHost: lb\r\n\r\n")
@@ -215,7 +237,7 @@ def test_a_change_waits_for_old_processes_and_then_ends_the_oldest(lb, monkeypat
         with lb.connect() as newer:
             assert lb.attempt(a_listener(pool), pool).revision == 2
             assert request(oldest).seen and request(newer).seen
-            monkeypatch.setattr(haproxy, "OLD_PROCESS_WAIT_S", 0)
+            monkeypatch.setattr(haproxy, "RELOAD_WAIT_S", 0)
             assert lb.state().revision == 3
             assert request(newer).seen
         with pytest.raises(ConnectionError):
@@ -224,10 +246,10 @@ def test_a_change_waits_for_old_processes_and_then_ends_the_oldest(lb, monkeypat
 
 def test_a_bad_configuration_leaves_the_old_one_running_also_after_a_crash(lb):
     listener = lb.serve(pool := a_pool(lb.a))
-    pids = lb.slot.pids()
+    pids = lb.pids()
     state = lb.attempt(replace(listener, protocol_port=81, policies=rejecting("(")), pool)
     assert state.error == f"HAProxy cannot load listener {listener.id}: a regular expression is invalid."
-    assert (state.revision, lb.slot.pids(), lb.get().status) == (2, pids, 200)
+    assert (state.revision, lb.pids(), lb.get().status) == (2, pids, 200)
     lb.slot.kill()
     assert (lb.state().error, lb.get().status) == (state.error, 200)
     lb.set()
@@ -239,9 +261,9 @@ def test_a_new_agent_adopts_and_repairs(lb):
     listener = lb.serve(a_pool(lb.a))
     with lb.connect() as held:
         assert request(held).seen
-        before, pids = lb.state(), lb.slot.pids()
+        before, pids = lb.state(), lb.pids()
         lb.restart_agent()
-        assert (lb.state().counted_since, lb.slot.pids()) == (before.counted_since, pids)
+        assert (lb.state().counted_since, lb.pids()) == (before.counted_since, pids)
         assert request(held).seen
     inside = ("nsenter", f"--net=/proc/{pids[0]}/ns/net")
     rules = run(*inside, "nft", "list", "ruleset")
@@ -257,7 +279,7 @@ def test_a_lost_namespace_is_rebuilt_only_from_the_controllers_view(lb):
     lb.serve(pool := a_pool(lb.a))
     Dhcp("", lb.slot.path / lb.view.id).end()
     lb.restart_agent()
-    assert (lb.state(), lb.slot.pids()) == (None, [])
+    assert (lb.state(), lb.pids()) == (None, [])
     lb.serve(pool)
     assert lb.get().status == 200
 
@@ -266,8 +288,8 @@ def test_a_lost_namespace_is_rebuilt_only_from_the_controllers_view(lb):
 def test_a_hung_process_is_replaced(lb, monkeypatch):
     monkeypatch.setattr(haproxy, "HUNG_AFTER_S", 0)
     lb.serve(a_pool(lb.a))
-    os.kill(hung := lb.slot.pids()[0], signal.SIGSTOP)
-    wait_until(lambda: not lb.state().error and hung not in lb.slot.pids())
+    os.kill(hung := lb.pids()[0], signal.SIGSTOP)
+    wait_until(lambda: not lb.state().error and hung not in lb.pids())
     assert lb.get().status == 200
 
 
@@ -285,7 +307,7 @@ def test_processes_are_confined_and_cannot_read_each_others_files(lb, site):
 
         assert "haproxy.cfg" in readable(lb.slot.uid)
         assert readable(other.slot.uid) == []
-    process = Path(f"/proc/{lb.slot.pids()[0]}")
+    process = Path(f"/proc/{lb.pids()[0]}")
     assert {"CapPrm:\t0000000000000000", "NoNewPrivs:\t1"} <= set((process / "status").read_text().splitlines())
     assert "unlimited" not in next(one for one in (process / "limits").read_text().splitlines() if "data size" in one)
-    assert os.getpriority(os.PRIO_PROCESS, int(process.name)) == min(19, os.nice(0) + haproxy.NICENESS)
+    assert os.getpriority(os.PRIO_PROCESS, int(process.name)) == min(19, os.nice(0) + slots.NICENESS)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import struct
 from pathlib import Path
 from typing import NamedTuple
@@ -22,6 +23,7 @@ _COUNTER_COLUMNS = {
     "bytes_out": 9,
     "request_errors": 12,
 }
+_RESYNC_FINISHED = 0x3
 _STATE_COLUMNS = 20  # The later columns would override the configured TLS settings and check addresses.
 
 
@@ -82,6 +84,16 @@ class AdminSocket:
             for row in rows
             if len(row) == _STATE_COLUMNS
         ]
+
+    def has_unsynchronized_entries(self) -> bool:
+        """Return whether stick tables have entries that the process would not pass on to its successor.
+
+        HAProxy 2.6 passes on nothing while it waits for the entries of its own peers, which takes up to ten seconds.
+        """
+        if not re.search(r"used:[1-9]", self.call("show table")):
+            return False
+        flags = re.search(r" flags=0x([0-9a-f]+)", self.call("show peers"))
+        return flags is not None and int(flags[1], 16) & _RESYNC_FINISHED != _RESYNC_FINISHED
 
     def close(self) -> None:
         self._socket.close()

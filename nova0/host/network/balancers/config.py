@@ -22,7 +22,6 @@ FILE, SERVER_STATE, SOCKETS = "haproxy.cfg", "server-state", "sockets"
 ADMIN_SOCKET = f"{SOCKETS}/admin"
 MAX_SERVERS = 10_000
 STICK_TABLE_SIZE = 100_000
-_NO_POOL = "no_pool"
 _ALGORITHMS = {
     "ROUND_ROBIN": ["balance roundrobin"],
     "LEAST_CONNECTIONS": ["balance leastconn"],
@@ -34,12 +33,12 @@ _HEADERS = {
     "X-Forwarded-Proto": "%[ssl_fc,iif(https,http)]",
     "X-SSL-Client-Verify": "%[ssl_c_verify]",
     "X-SSL-Client-Has-Cert": "%[ssl_c_used]",
-    "X-SSL-Client-DN": "%{+Q}[ssl_c_s_dn]",
-    "X-SSL-Client-CN": "%{+Q}[ssl_c_s_dn(cn)]",
-    "X-SSL-Issuer": "%{+Q}[ssl_c_i_dn]",
-    "X-SSL-Client-SHA1": "%{+Q}[ssl_c_sha1,hex]",
-    "X-SSL-Client-Not-Before": "%{+Q}[ssl_c_notbefore]",
-    "X-SSL-Client-Not-After": "%{+Q}[ssl_c_notafter]",
+    "X-SSL-Client-DN": "%[ssl_c_s_dn]",
+    "X-SSL-Client-CN": "%[ssl_c_s_dn(cn)]",
+    "X-SSL-Issuer": "%[ssl_c_i_dn]",
+    "X-SSL-Client-SHA1": "%[ssl_c_sha1,hex]",
+    "X-SSL-Client-Not-Before": "%[ssl_c_notbefore]",
+    "X-SSL-Client-Not-After": "%[ssl_c_notafter]",
 }
 _PROXY_PROTOCOLS = {"PROXY": "send-proxy", "PROXYV2": "send-proxy-v2"}
 
@@ -120,15 +119,14 @@ class Config:
             flags = "; includeSubDomains" * listener.hsts_include_subdomains + "; preload" * listener.hsts_preload
             yield f'http-after-response set-header Strict-Transport-Security "max-age={listener.hsts_max_age}{flags}"'
         yield from policies.render(listener, partial(self._backend, listener))
-        if listener.default_pool_id in self._pools:
+        if listener.default_pool_id:
             yield f"default_backend {self._backend(listener, listener.default_pool_id)}"
 
     def _backend(self, listener: Listener, pool_id: str | None) -> str:
         """Add the backend through which a listener uses a pool, and return its name."""
         pool = self._pools.get(pool_id or "")
-        if pool is None:  # The pool is disabled, so its requests get the status 503.
-            self._add(f"backend {_NO_POOL}", ["mode http"])
-            return _NO_POOL
+        if pool is None:
+            raise BalancerError(f"Listener {listener.id} refers to a pool that does not exist.")
         mode = "http" if _is_http(listener) or pool.protocol == "HTTP" else "tcp"
         kind = "https" if listener.tls and pool.protocol == "PROXYV2" else mode
         name = f"{pool.id}:{kind}:{listener.timeout_member_connect}:{listener.timeout_member_data}"
@@ -156,8 +154,7 @@ class Config:
         if listener.tls and pool.protocol == "PROXYV2":
             shared += "-ssl-cn"
         if pool.tls:
-            # HAProxy cannot translate a TCP stream to HTTP/2.
-            alpn = [one for one in pool.tls.alpn if mode == "http" or one != "h2"] or pool.tls.alpn
+            alpn = pool.tls.alpn if mode == "http" else ()  # HAProxy does not know the protocol of a TCP stream.
             shared += f" {self._encryption(pool.tls)} sni ssl_fc_sni" + (f" alpn {','.join(alpn)}" if alpn else "")
         for member in pool.members:
             options = f"weight {member.weight}" + " backup" * member.backup + f" cookie {member.id}" * has_cookie

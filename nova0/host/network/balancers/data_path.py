@@ -15,6 +15,7 @@ from nova0.host.network.balancers.counters import Counters
 from nova0.host.network.balancers.haproxy import Haproxy
 from nova0.host.network.balancers.interfaces import HostNetworks, Interface
 from nova0.host.network.balancers.probes import Probes
+from nova0.host.network.balancers.relayed import Relay
 from nova0.host.network.firewall import nft
 from nova0.host.network.gateway import Namespaces
 from nova0.objects.network.balancers import BalancerState, BalancerView
@@ -53,6 +54,7 @@ class DataPath:
             (slot.path / "applied.json").unlink(missing_ok=True)
         self._namespace = found or self._namespaces.make(balancer_id)
         self._haproxy, self._probes = Haproxy(slot, self._observed.counters), Probes(self._namespace)
+        self._relay = Relay(slot, self._namespace.path)
         self._config: Config | None = None
         self._connected: list[Interface] | None = None
         self._rule_inputs: object = None
@@ -64,7 +66,7 @@ class DataPath:
         return self._applied.view
 
     def apply(self, view: BalancerView) -> None:
-        """Switch to a view, unless too many old processes run. After a failure, `maintain` restores the last view."""
+        """Switch to a view, unless HAProxy must wait. After a failure, `maintain` restores the last view."""
         config, previous = Config(view), self.view or view
         if self.view and config.digest != self._applied.digest and not self._haproxy.may_reload():
             return
@@ -152,8 +154,9 @@ class DataPath:
     def _load_rules(self, view: BalancerView, port_ids: Sequence[str]) -> None:
         healthy, inside = dict(self._observed.healthy), self._namespace.path
         inputs = view, self._networks.interfaces(port_ids), self._networks.host_addresses(), healthy
-        if inputs == self._rule_inputs:
+        if inputs == self._rule_inputs and not self._relay.has_exited():
             return
+        self._relay.configure(*inputs[:2])
         old, new = self._applied.rules, firewall.rules(*inputs)
         if old != new:
             if old:

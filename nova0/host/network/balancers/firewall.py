@@ -36,11 +36,16 @@ def rules(
             f"ct status dnat jump {udp.ACCOUNTING}",
             "ct status dnat accept",
         ],
-        "input": [hook("filter", "input", "filter"), "ct status dnat drop"],
+        "input": [
+            hook("filter", "input", "filter"),
+            f"meta l4proto udp ct status dnat ct mark {udp.RELAYED} goto {udp.ACCOUNTING}",
+            "ct status dnat drop",
+        ],
         "output": [
             hook("filter", "output", "filter"),
             f"{_SYN} goto destinations",
             "meta l4proto tcp accept",
+            f"meta l4proto udp ct status dnat goto {udp.ACCOUNTING}",
             "meta l4proto udp goto destinations",
             "icmp type echo-request goto destinations",
             "icmpv6 type echo-request goto destinations",

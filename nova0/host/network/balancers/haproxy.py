@@ -13,21 +13,21 @@ from contextlib import suppress
 
 from gevent.lock import Semaphore
 
+from nova0.host.network.balancers import udp_relay
 from nova0.host.network.balancers.admin_socket import AdminSocket
 from nova0.host.network.balancers.config import ADMIN_SOCKET, FILE, SERVER_STATE, SOCKETS, Config
 from nova0.host.network.balancers.counters import Counters
 from nova0.host.network.balancers.driver import BalancerError
-from nova0.host.network.balancers.slots import Slot, make_directory
+from nova0.host.network.balancers.slots import LOW_PRIORITY, Slot, make_directory
 from nova0.host.network.requirements import PATH
 from nova0.system import atomic_file, programs
 
 LOG = logging.getLogger(__name__)
 MAX_OLD_PROCESSES = 32
-OLD_PROCESS_WAIT_S = 60.0  # This exceeds the default timeout of idle connections.
+RELOAD_WAIT_S = 60.0  # This exceeds the default timeout of idle connections.
 START_TIMEOUT_S = 30.0
 HUNG_AFTER_S = 30.0
 BASE_MEMORY, MEMORY_PER_THREAD, MEMORY_PER_CONNECTION = 256 << 20, 16 << 20, 96 << 10
-NICENESS, OOM_SCORE = 5, 500
 _STARTING = Semaphore(16)
 _REASONS = {
     "regex": "a regular expression is invalid",
@@ -59,17 +59,19 @@ class Haproxy:
                 if time.monotonic() < self._failing_since + HUNG_AFTER_S:
                     return True
                 LOG.warning("killing the HAProxy in %s: %s", self._directory, error)
-                for pid in self._slot.pids()[-1:]:
+                for pid in self._pids()[-1:]:
                     self._slot.kill(pid)
             self._failing_since = None
         return self._current is not None
 
     def may_reload(self) -> bool:
-        """Return False while a change must wait for an old process to finish. After that wait, end the oldest."""
-        if len(pids := self._slot.pids()) > MAX_OLD_PROCESSES:
+        """Return False, for a limited time, while a reload would lose stick tables or leave too many old processes."""
+        pids = self._pids()
+        if len(pids) > MAX_OLD_PROCESSES or self._would_lose_tables():
             self._waiting_since = self._waiting_since or time.monotonic()
-            if time.monotonic() < self._waiting_since + OLD_PROCESS_WAIT_S:
+            if time.monotonic() < self._waiting_since + RELOAD_WAIT_S:
                 return False
+        if len(pids) > MAX_OLD_PROCESSES:
             LOG.warning("too many HAProxy processes of %s have connections; ending the oldest", self._directory)
             self._slot.kill(pids[0])
         self._waiting_since = None
@@ -85,7 +87,7 @@ class Haproxy:
         command = [*self._confinement(config, namespace), "haproxy", "-D", "-f", FILE]
         command += ["-x", ADMIN_SOCKET] if self.runs() else []
         self._write(config.files | {SERVER_STATE: self._server_state(config)})
-        if old := self._slot.pids():
+        if old := self._pids():
             command += ["-sf", *map(str, old)]
         try:
             with _STARTING:
@@ -131,6 +133,16 @@ class Haproxy:
         while self._old:
             self._old.pop().close()
 
+    def _pids(self) -> list[int]:
+        return [pid for pid, name in self._slot.processes().items() if name != udp_relay.NAME]
+
+    def _would_lose_tables(self) -> bool:
+        try:
+            return self.runs() and self._current is not None and self._current.has_unsynchronized_entries()
+        except OSError:
+            self._disconnect()
+            return False
+
     def _current_pid(self) -> int | None:
         return self._current.pid if self.runs() and self._current else None
 
@@ -170,7 +182,7 @@ class Haproxy:
             files = allowed
         return [
             *("nsenter", f"--net={namespace}", f"--wd={self._directory}", "--"),
-            *("choom", "-n", str(OOM_SCORE), "--", "nice", "-n", str(NICENESS)),
+            *LOW_PRIORITY,
             *("prlimit", f"--data={memory}", f"--nofile={files}", "--core=0", "--"),
             *("setpriv", f"--reuid={uid}", f"--regid={uid}", "--clear-groups", "--no-new-privs", "--"),
         ]

@@ -15,6 +15,7 @@ from nova0.host.network.namespace import Namespace, settle
 from nova0.objects.network.topology import NetworkView, Port, link_local, without_rules
 
 VIP_TABLE = 100  # This routing table, and the packet mark of the same number, send replies through the VIP port.
+RELAY_RANGES = {4: ip_network("169.254.0.0/17"), 6: ip_network("100::/112")}  # These never leave the namespace.
 _SETTINGS: dict[str, int | str] = {
     **gateway.settings(ipv6=True),
     "ipv4/ip_unprivileged_port_start": 0,
@@ -95,8 +96,9 @@ def _route(host: str, inside: str, interfaces: Sequence[Interface], version: int
         destination = ip_network(one["dst"].replace("default", everything))
         if (route := f"{destination} table {one.get('table', 'main')} metric {one.get('metric', 0)}") not in wanted:
             lines.append(f"route del {route}")
+    lines.append(f"route replace local {RELAY_RANGES[version]} dev lo")
     sources = interfaces[0].port.ipv4 if version == 4 else interfaces[0].port.ipv6
-    for match in (f"fwmark {VIP_TABLE}", *(f"from {address}" for address in sources)):
+    for match in (f"fwmark {VIP_TABLE}", *(f"from {address}" for address in (*sources, RELAY_RANGES[version]))):
         lines.append(f"rule add pref 100 {match} table {VIP_TABLE}")
     # The kernel refuses a rule that exists, and a subnet's route with an unusable next hop, which guests skip too.
     links.change_where_possible(host, ip, lines, inside)

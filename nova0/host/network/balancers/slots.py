@@ -18,6 +18,8 @@ from nova0.host.network.dnsmasq import Dhcp
 ROOT = Path("/run/nova0-balancers")
 UIDS = range(0x7FE0_0000, 0x7FE1_0000)  # These are between the ranges of the lxc and uml drivers.
 KILL_TIMEOUT_S = 10.0
+NICENESS, OOM_SCORE = 5, 500
+LOW_PRIORITY = ("choom", "-n", str(OOM_SCORE), "--", "nice", "-n", str(NICENESS))  # This is a command prefix.
 
 
 class Slot:
@@ -26,21 +28,21 @@ class Slot:
     def __init__(self, uid: int) -> None:
         self.uid, self.path, self.link = uid, ROOT / str(uid), ROOT / f"{uid}.owner"
 
-    def pids(self) -> list[int]:
-        """Return the user's running processes, the oldest first."""
+    def processes(self) -> dict[int, str]:
+        """Return the names of the user's running processes by PID, the oldest first."""
         found = []
         for name in filter(str.isdecimal, os.listdir("/proc")):
             with suppress(OSError):
                 if os.stat(f"/proc/{name}").st_uid == self.uid:
-                    fields = Path(f"/proc/{name}/stat").read_bytes().rpartition(b") ")[2].split()
-                    if fields[0] != b"Z":
-                        found.append((int(fields[19]), int(name)))
-        return [pid for _, pid in sorted(found)]
+                    head, _, tail = Path(f"/proc/{name}/stat").read_text(errors="replace").rpartition(") ")
+                    if (fields := tail.split())[0] != "Z":
+                        found.append((int(fields[19]), int(name), head.partition("(")[2]))
+        return {pid: name for _, pid, name in sorted(found)}
 
     def kill(self, only: int | None = None) -> None:
         """End the user's processes, or one of them, and wait for that. Raise TimeoutError."""
         deadline = time.monotonic() + KILL_TIMEOUT_S
-        while pids := [pid for pid in self.pids() if only in (None, pid)]:
+        while pids := [pid for pid in self.processes() if only in (None, pid)]:
             if time.monotonic() > deadline:
                 raise TimeoutError(f"process {pids[0]} of a load balancer does not exit")
             for pid in pids:

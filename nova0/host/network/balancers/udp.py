@@ -11,6 +11,7 @@ from ipaddress import ip_address
 import msgspec
 
 from nova0.host.network import links
+from nova0.host.network.balancers import relayed, udp_relay
 from nova0.host.network.firewall import nft
 from nova0.host.network.requirements import ENVIRONMENT
 from nova0.objects.network.balancers import BalancerView, Listener, Member, Pool, Statistics
@@ -18,6 +19,7 @@ from nova0.system import programs
 
 FAMILIES = {4: "ip", 6: "ip6"}
 ACCOUNTING = "accounting"
+RELAYED = 1  # This connection mark admits a flow to the relay.
 PERSISTENCE_TIMEOUT_S = 360
 MAX_CLIENTS, MAX_CLIENTS_PER_MEMBER = 1 << 18, 1 << 14  # Further clients are balanced without persistence.
 _FLOW = re.compile(r" dport=(\d+) .*?src=(\S+) dst=\S+ sport=(\d+)")
@@ -32,6 +34,7 @@ def table(view: BalancerView, healthy: Mapping[str, bool]) -> nft.Table:
     """Return the NAT rules. Counters and limits have their own chains, so that other changes do not reset them."""
     made = nft.Table(chains={ACCOUNTING: []})
     pools = {pool.id: pool for pool in view.pools}
+    relays = {member.id: address for address, member in relayed.members(view).items()}
     clients = min(MAX_CLIENTS_PER_MEMBER, MAX_CLIENTS // (1 + sum(len(pool.members) for pool in view.pools)))
     balance = made.chains["balance"] = [nft.hook("nat", "prerouting", "dstnat")]
     made.chains["source"] = [nft.hook("nat", "postrouting", "srcnat"), "ct status dnat masquerade"]
@@ -46,9 +49,9 @@ def table(view: BalancerView, healthy: Mapping[str, bool]) -> nft.Table:
         made.chains[f"count_{listener.id}"] = [f"{match} counter" for match in counted]
         made.chains[f"errors_{listener.id}"] = ["counter drop"]
         if pool := pools.get(listener.default_pool_id or ""):
-            for version in FAMILIES:
+            for version in sorted({ip_address(vip).version for vip in view.vips}):
                 if (chain := f"pool{version}_{pool.id}") not in made.chains:
-                    made.add(_pool(chain, pool, _usable(pool, healthy, version), version, clients))
+                    made.add(_pool(chain, pool, _usable(pool, healthy), relays, version, clients))
                 balance.append(f"meta nfproto ipv{version} udp dport {port} jump {chain}")
         balance.append(f"udp dport {port} goto errors_{listener.id}")
     return made
@@ -77,31 +80,33 @@ def statistics(view: BalancerView, namespace: str) -> dict[str, Statistics]:
 def remove_stale_flows(view: BalancerView, healthy: Mapping[str, bool], namespace: str) -> None:
     """Delete the flows whose member is no longer in use, so that their next datagram is balanced again."""
     pool_ids = {one.protocol_port: one.default_pool_id for one in listeners(view)}
-    usable = {
-        (pool.id, str(ip_address(member.address)), member.protocol_port)
-        for pool in view.pools
-        for version in FAMILIES
-        for member in _usable(pool, healthy, version)
-    }
+    pool_of = {member: pool.id for pool in view.pools for member in _usable(pool, healthy)}
+    usable = {(pool_id, str(ip_address(one.address)), one.protocol_port) for one, pool_id in pool_of.items()}
+    usable |= {(pool_of[one], local, udp_relay.PORT) for local, one in relayed.members(view).items() if one in pool_of}
     for port, address, member_port in set(_flows(namespace)):
         if (pool_ids.get(port), address, member_port) not in usable:
             flow = f"-p udp --orig-port-dst {port} --reply-src {address} --reply-port-src {member_port}"
             nft.forget_connections(*flow.split(), inside=namespace)
 
 
-def _usable(pool: Pool, healthy: Mapping[str, bool], version: int) -> list[Member]:
+def _usable(pool: Pool, healthy: Mapping[str, bool]) -> list[Member]:
     """Return the members that may have flows, including those that are draining."""
-    alive = [one for one in pool.members if healthy.get(one.id, True) and (":" in one.address) == (version == 6)]
+    alive = [one for one in pool.members if healthy.get(one.id, True)]
     primary = [one for one in alive if not one.backup]
     return primary if any(one.weight for one in primary) else alive
 
 
-def _pool(chain: str, pool: Pool, members: list[Member], version: int, max_clients: int) -> nft.Table:
+def _pool(
+    chain: str, pool: Pool, members: list[Member], relays: Mapping[str, str], version: int, max_clients: int
+) -> nft.Table:
     made, family = nft.Table(chains={chain: []}), FAMILIES[version]
     shares, total, unit = [], 0, math.gcd(*(one.weight for one in members))
     for member in members:
-        name, address = f"member_{member.id}", member.address if version == 4 else f"[{member.address}]"
-        made.chains[name] = [f"meta l4proto udp dnat {family} to {address}:{member.protocol_port}"]
+        name, mark, address, port = f"member{version}_{member.id}", "", member.address, member.protocol_port
+        if ip_address(address).version != version:
+            mark, address, port = f"ct mark set {RELAYED}", relays[member.id], udp_relay.PORT
+        target = f"{address}:{port}" if version == 4 else f"[{address}]:{port}"
+        made.chains[name] = [f"meta l4proto udp {mark} dnat {family} to {target}"]
         if persistence := pool.session_persistence:
             mask, timeout = persistence.persistence_granularity, persistence.persistence_timeout
             client = f"{family} saddr" + (f" & {mask}" if mask and ip_address(mask).version == version else "")
