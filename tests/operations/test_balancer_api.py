@@ -279,3 +279,18 @@ def test_every_attribute_refuses_odd_values_or_passes_them_to_the_host(api):
                 assert answer.status_code in (200, 400), (key, name, value, answer.text)
                 if answer.ok:
                     api.wait(made)
+
+
+def test_a_batch_update_clears_the_monitor_port_that_it_omits(api):
+    path = f"pools/{api.create()['pools'][0]['id']}/members"
+    for more in ({"monitor_port": 32000}, {}):
+        api("PUT", path, members=[member(1, **more)])
+        assert [one["monitor_port"] for one in api("GET", path)] == [more.get("monitor_port")]
+
+
+def test_another_project_is_refused_whatever_secret_it_names(api, admin):
+    other = admin.create()
+    secret, listener_id = {"default_tls_container_ref": "missing"}, other["listeners"][0]["id"]
+    api.refused(403, "another project", "POST", "listeners", listener=secret | {"loadbalancer_id": other["id"]})
+    api.refused(403, "another project", "PUT", f"listeners/{listener_id}", listener=secret)
+    api.refused(403, "another project", "POST", "pools", pool={"listener_id": listener_id, "tls_container_ref": "x"})

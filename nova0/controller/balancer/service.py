@@ -136,8 +136,10 @@ def replace_members(caller: Caller, pool_id: str, members: Any, *, additive_only
         for key in () if additive_only else current.keys() - wanted.keys():
             change.remove(current[key])
         for key, values in wanted.items():
-            if key in current:  # As in Octavia, only these three attributes return to their defaults.
-                changes = dict.fromkeys(("admin_state_up", "weight", "backup")) | values
+            if key in current:  # Kubernetes omits a monitor_port that no longer applies.
+                changes = (
+                    dict.fromkeys(("admin_state_up", "weight", "backup", "monitor_address", "monitor_port")) | values
+                )
                 change.update(current[key], {name: one for name, one in changes.items() if name not in MEMBER.fixed})
             else:
                 change.add(MEMBER, pool, values)
