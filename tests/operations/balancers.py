@@ -5,6 +5,7 @@ import itertools
 import pytest
 import requests
 
+from nova0.controller.network.routing import audit
 from tests.waiting import wait_until
 
 LBAAS, NETWORK = "/load-balancer/v2/lbaas", "/network/v2.0"
@@ -81,6 +82,7 @@ def admin(world):
 def api(world):
     yield Api(world)
     world.heal()
+    assert audit.faults(world.sql) == []
     for (id,) in world.sql("SELECT id FROM balancer"):
         assert world.request("DELETE", f"{LBAAS}/loadbalancers/{id}?cascade=true").status_code == 204
     assert world.sql("SELECT id FROM port WHERE device_owner = 'network:load_balancer'") == []
