@@ -14,7 +14,7 @@ import msgspec
 from gevent.pool import Group
 from msgspec.structs import replace
 
-from nova0.objects.network.balancers import BalancerState, BalancerView, Listener, Member, Monitor, Pool
+from nova0.objects.network.balancers import BalancerState, BalancerView, Listener, Member, MemberPool, Monitor
 from nova0.objects.network.topology import Rule
 from tests.vm.hosts import Host
 from tests.vm.networks import network_driver
@@ -91,12 +91,12 @@ class Backend:
                     link.sendall(f"HTTP/1.1 {self.status} OK\r\n{head}\r\n\r\n{body}".encode())
 
 
-def a_pool(*members: Backend | Member, protocol: str = "HTTP", **values) -> Pool:
+def a_pool(*members: Backend | Member, protocol: str = "HTTP", **values) -> MemberPool:
     members = tuple(one if isinstance(one, Member) else one.member() for one in members)
-    return Pool(id=str(uuid4()), protocol=protocol, members=members, **values)
+    return MemberPool(id=str(uuid4()), protocol=protocol, members=members, **values)
 
 
-def a_listener(pool: Pool | None, port: int = 80, protocol: str = "", **values) -> Listener:
+def a_listener(pool: MemberPool | None, port: int = 80, protocol: str = "", **values) -> Listener:
     protocol = protocol or pool.protocol
     return Listener(id=str(uuid4()), protocol=protocol, protocol_port=port, default_pool_id=pool and pool.id, **values)
 
@@ -146,19 +146,19 @@ class Balanced:
         self._backends += (made := [Backend(place, address or place.port.ip, name, **more) for name in names])
         return made
 
-    def attempt(self, *parts: Listener | Pool, **values) -> BalancerState:
+    def attempt(self, *parts: Listener | MemberPool, **values) -> BalancerState:
         """Apply a new revision that has exactly these parts, after the validation that the mesh performs."""
-        listeners, pools = ([one for one in parts if isinstance(one, kind)] for kind in (Listener, Pool))
+        listeners, pools = ([one for one in parts if isinstance(one, kind)] for kind in (Listener, MemberPool))
         view = replace(self.view, revision=self.view.revision + 1, listeners=listeners, pools=pools, **values)
         self.balancer.view = self.view = msgspec.convert(msgspec.to_builtins(view), BalancerView)
         return self.state()
 
-    def set(self, *parts: Listener | Pool, **values) -> BalancerState:
+    def set(self, *parts: Listener | MemberPool, **values) -> BalancerState:
         state = self.attempt(*parts, **values)
         assert (state.error, state.revision) == ("", self.view.revision)
         return state
 
-    def serve(self, pool: Pool, **values) -> Listener:
+    def serve(self, pool: MemberPool, **values) -> Listener:
         self.set(listener := a_listener(pool, **values), pool)
         return listener
 

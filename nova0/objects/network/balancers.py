@@ -144,7 +144,7 @@ class Persistence(Struct, frozen=True, kw_only=True):
     persistence_granularity: Address | None = None
 
 
-class Pool(Struct, frozen=True, kw_only=True):
+class MemberPool(Struct, frozen=True, kw_only=True):
     """A pool, which any number of listeners and policies can use."""
 
     id: Uuid
@@ -164,7 +164,7 @@ class BalancerView(Struct, frozen=True, kw_only=True):
     port_ids: Annotated[tuple[Uuid, ...], Meta(min_length=1)]  # The VIP port is first. The others lead to members.
     vips: Annotated[tuple[Address, ...], Meta(min_length=1)]
     listeners: tuple[Listener, ...] = ()
-    pools: tuple[Pool, ...] = ()
+    pools: tuple[MemberPool, ...] = ()
     threads: Threads = 1
     max_connections: MaxConnections = 10_000
     host_addresses: tuple[Address, ...] = ()  # No member is reached at these, nor at the addresses of the mesh.

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from nova0.host.guests import balancers
 from nova0.mesh.errors import Busy
 from nova0.objects.errors import NetworkError
-from nova0.objects.network.balancers import BalancerView, Member, Monitor, Pool, Statistics
+from nova0.objects.network.balancers import BalancerView, Member, MemberPool, Monitor, Statistics
 from tests.waiting import wait_until
 
 MEMBER = Member(id=str(uuid4()), address="10.0.0.5", protocol_port=80)
@@ -20,7 +20,7 @@ MONITOR = Monitor(type="TCP", delay=1, timeout=1, max_retries=1)
 
 def assign(lab, view=None):
     """Give the host a new load balancer, or the next revision of one."""
-    pool = Pool(id=str(uuid4()), protocol="TCP", members=(MEMBER,), monitor=MONITOR)
+    pool = MemberPool(id=str(uuid4()), protocol="TCP", members=(MEMBER,), monitor=MONITOR)
     view = view or BalancerView(id=str(uuid4()), revision=0, port_ids=(str(uuid4()),), vips=("10.0.0.9",))
     lab.conductor.balancers[view.id] = view = replace(view, revision=view.revision + 1, pools=(pool,))
     lab.network().balancers_changed("lab1")

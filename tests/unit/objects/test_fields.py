@@ -162,3 +162,8 @@ def test_a_call_is_refused_with_the_field_that_does_not_fit():
     with pytest.raises(BadArguments) as refused:
         codec.unpack_arguments(codec.pack_arguments(("../../etc/passwd",), {}))
     assert refused.value.data["field"] == "uuid"
+
+
+def test_the_names_of_records_are_unique():
+    """The description of the mesh's calls identifies a record by its name."""
+    assert len({one.__name__ for one in RECORDS}) == len(RECORDS)

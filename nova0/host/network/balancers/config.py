@@ -16,7 +16,7 @@ from nova0.host.network.balancers import policies
 from nova0.host.network.balancers.driver import BalancerError
 from nova0.host.network.balancers.policies import fetch, word
 from nova0.host.network.balancers.probes import is_probed, monitor_target
-from nova0.objects.network.balancers import BalancerView, Listener, Member, Monitor, Pool, Tls, TlsVersion
+from nova0.objects.network.balancers import BalancerView, Listener, Member, MemberPool, Monitor, Tls, TlsVersion
 
 FILE, SERVER_STATE, SOCKETS = "haproxy.cfg", "server-state", "sockets"
 ADMIN_SOCKET = f"{SOCKETS}/admin"
@@ -133,7 +133,7 @@ class Config:
         self._add(f"backend {name}", self._traffic(name, mode, listener, pool))
         return name
 
-    def _traffic(self, name: str, mode: str, listener: Listener, pool: Pool) -> Iterator[str]:
+    def _traffic(self, name: str, mode: str, listener: Listener, pool: MemberPool) -> Iterator[str]:
         self._servers += len(pool.members)
         if self._servers > MAX_SERVERS:
             raise BalancerError("Too many listeners share large pools with different timeouts. Use equal timeouts.")
@@ -164,7 +164,7 @@ class Config:
                 options += f" track {pool.id}/{member.id}"
             yield f"server {member.id} {_endpoint(member.address, member.protocol_port)} {options} {shared}"
 
-    def _pool(self, pool: Pool) -> Iterator[str]:
+    def _pool(self, pool: MemberPool) -> Iterator[str]:
         persistence, monitor = pool.session_persistence, pool.monitor
         if persistence and persistence.type != "HTTP_COOKIE" and pool.protocol != "UDP":
             self._add("peers reloads", [f"peer local unix@{SOCKETS}/peers"])
@@ -204,7 +204,7 @@ class Config:
         return f"ca-file {self._file(tls.ca)}" + (f" crl-file {self._file(tls.crl)}" if tls.crl else "")
 
 
-def _check_options(pool: Pool, monitor: Monitor, member: Member, tls: str) -> str:
+def _check_options(pool: MemberPool, monitor: Monitor, member: Member, tls: str) -> str:
     """Return how a check connects. It uses the pool's TLS and PROXY protocol unless it has its own address or port."""
     like_traffic = member.monitor_address is None and member.monitor_port is None
     options = _PROXY_PROTOCOLS.get(pool.protocol, "") if like_traffic else ""

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 
 from nova0.host.network.namespace import Namespace
-from nova0.objects.network.balancers import MAX_PARTS, BalancerView, Member, Monitor, Pool
+from nova0.objects.network.balancers import MAX_PARTS, BalancerView, Member, MemberPool, Monitor
 
 NEIGHBOUR_TIMEOUT_S = 4.0  # The kernel reports an unanswered ARP request only every three seconds.
 _IP_RECVERR, _IPV6_RECVERR, _SO_SNDBUFFORCE, _SO_RCVBUFFORCE = 11, 25, 32, 33
@@ -20,7 +20,7 @@ _BUFFER_BYTES = 4 << 20
 Target = tuple[str, int]  # The port of a ping is 0.
 
 
-def is_probed(pool: Pool) -> bool:
+def is_probed(pool: MemberPool) -> bool:
     """Return whether the agent, instead of HAProxy, checks the members of a pool."""
     return pool.monitor is not None and pool.monitor.type in ("PING", "UDP-CONNECT")
 

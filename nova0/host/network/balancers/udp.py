@@ -14,7 +14,7 @@ from nova0.host.network import links
 from nova0.host.network.balancers import relayed, udp_relay
 from nova0.host.network.firewall import nft
 from nova0.host.network.requirements import ENVIRONMENT
-from nova0.objects.network.balancers import BalancerView, Listener, Member, Pool, Statistics
+from nova0.objects.network.balancers import BalancerView, Listener, Member, MemberPool, Statistics
 from nova0.system import programs
 
 FAMILIES = {4: "ip", 6: "ip6"}
@@ -89,7 +89,7 @@ def remove_stale_flows(view: BalancerView, healthy: Mapping[str, bool], namespac
             nft.forget_connections(*flow.split(), inside=namespace)
 
 
-def _usable(pool: Pool, healthy: Mapping[str, bool]) -> list[Member]:
+def _usable(pool: MemberPool, healthy: Mapping[str, bool]) -> list[Member]:
     """Return the members that may have flows, including those that are draining."""
     alive = [one for one in pool.members if healthy.get(one.id, True)]
     primary = [one for one in alive if not one.backup]
@@ -97,7 +97,7 @@ def _usable(pool: Pool, healthy: Mapping[str, bool]) -> list[Member]:
 
 
 def _pool(
-    chain: str, pool: Pool, members: list[Member], relays: Mapping[str, str], version: int, max_clients: int
+    chain: str, pool: MemberPool, members: list[Member], relays: Mapping[str, str], version: int, max_clients: int
 ) -> nft.Table:
     made, family = nft.Table(chains={chain: []}), FAMILIES[version]
     shares, total, unit = [], 0, math.gcd(*(one.weight for one in members))
