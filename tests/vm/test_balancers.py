@@ -178,6 +178,11 @@ def test_udp_flows_are_counted_and_leave_a_removed_member(lb, monkeypatch):
     counted = lb.state().statistics[listener.id]
     assert (counted.active_connections, counted.total_connections) == (1, 2)
     assert (counted.bytes_in, counted.bytes_out) == (3 * 33, 3 * 29)
+    lb.set(pool)
+    with pytest.raises(ConnectionRefusedError):
+        lb.names(udp=True)
+    lb.set(listener, pool)
+    assert (lb.names(1, udp=True), lb.state().statistics[listener.id].total_connections) == ({"a": 1}, 3)
 
 
 @pytest.mark.parametrize("to_ipv6", [False, pytest.param(True, marks=long)])
@@ -272,6 +277,9 @@ def test_a_new_agent_adopts_and_repairs(lb):
     assert not lb.state().error
     assert (lb.get().status, run(*inside, "nft", "list", "ruleset")) == (200, rules)
     assert lb.state().statistics[listener.id].total_connections == 2
+    run(*inside, "nft", "flush", "ruleset")
+    lb.restart_agent()
+    assert (lb.state().error, run(*inside, "nft", "list", "ruleset")) == ("", rules)
 
 
 @long

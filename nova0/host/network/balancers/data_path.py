@@ -18,6 +18,7 @@ from nova0.host.network.balancers.probes import Probes
 from nova0.host.network.balancers.relayed import Relay
 from nova0.host.network.firewall import nft
 from nova0.host.network.gateway import Namespaces
+from nova0.objects.errors import NetworkError
 from nova0.objects.network.balancers import BalancerState, BalancerView
 from nova0.system import atomic_file
 
@@ -49,6 +50,10 @@ class DataPath:
             with suppress(FileNotFoundError, msgspec.DecodeError):
                 self._observed = msgspec.json.decode((slot.path / "observed.json").read_bytes(), type=_Observed)
                 self._applied = msgspec.json.decode((slot.path / "applied.json").read_bytes(), type=_Applied)
+            try:
+                nft.load(networks.host, f"list chain inet {nft.NAMESPACE_TABLE} clients\n", found.path)
+            except NetworkError:  # The rules were removed while no agent ran.
+                self._applied.rules = {}
         else:
             slot.kill()
             (slot.path / "applied.json").unlink(missing_ok=True)
@@ -162,6 +167,7 @@ class DataPath:
             if old:
                 self._count_udp()
             self._applied.rules, self._rule_inputs = {}, None  # After a failure, the whole table is replaced.
+            self._save("applied.json", self._applied)
             text = nft.changes(nft.NAMESPACE_TABLE, old, new) if old else nft.whole(nft.NAMESPACE_TABLE, new)
             nft.load(self._networks.host, text, inside)
             self._namespaces.events[self._id].rules()

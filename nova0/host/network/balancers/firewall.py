@@ -18,43 +18,43 @@ _SYN = "tcp flags & (syn | ack) == syn"
 def rules(
     view: BalancerView, interfaces: Sequence[Interface], hosts: Collection[str], healthy: Mapping[str, bool]
 ) -> Ruleset:
-    """Return the whole ruleset. `hosts` has the addresses of the cloud's machines. TCP is filtered without tracking."""
-    table = udp.table(view, healthy)
+    """Return the whole ruleset. `hosts` has the addresses of the cloud's machines."""
+    table = _destinations(interfaces, {*hosts, *view.host_addresses})
     table.chains |= {
-        "untracked_in": [hook("filter", "prerouting", "raw"), "meta l4proto tcp notrack"],
-        "untracked_out": [hook("filter", "output", "raw"), "meta l4proto tcp notrack"],
-        "arriving": [
-            hook("filter", "prerouting", "mangle"),
-            f"{_SYN} goto clients",
-            "meta l4proto tcp accept",
-            "meta l4proto udp ct direction original goto clients",
-            f"ct status dnat ct direction reply meta mark set {VIP_TABLE}",
-        ],
-        "forward": [
-            hook("filter", "forward", "filter", "drop"),
-            "ct direction original jump destinations",
-            f"ct status dnat jump {udp.ACCOUNTING}",
-            "ct status dnat accept",
-        ],
-        "input": [
-            hook("filter", "input", "filter"),
-            f"meta l4proto udp ct status dnat ct mark {udp.RELAYED} goto {udp.ACCOUNTING}",
-            "ct status dnat drop",
-        ],
+        "input": [hook("filter", "input", "filter"), f"{_SYN} goto clients"],
+        "forward": [hook("filter", "forward", "filter", "drop")],
         "output": [
             hook("filter", "output", "filter"),
-            f"{_SYN} goto destinations",
-            "meta l4proto tcp accept",
-            f"meta l4proto udp ct status dnat goto {udp.ACCOUNTING}",
-            "meta l4proto udp goto destinations",
+            "tcp flags & (syn | ack) != syn accept",
+            "meta l4proto { tcp, udp } goto destinations",
             "icmp type echo-request goto destinations",
             "icmpv6 type echo-request goto destinations",
         ],
         "refuse": ["meta l4proto tcp reject with tcp reset", "reject"],
         "clients": _clients(view),
     }
-    table.add(_destinations(interfaces, {*hosts, *view.host_addresses}))
+    if udp.listeners(view):  # The hooks of NAT and connection tracking slow down every packet.
+        table.add(udp.table(view, healthy))
+        _admit_udp(table.chains)
     return {"inet": table}
+
+
+def _admit_udp(chains: dict[str, list[str]]) -> None:
+    balanced = "meta l4proto udp ct status dnat"
+    for name in ("prerouting", "output"):
+        chains[f"untracked_{name}"] = [hook("filter", name, "raw"), "meta l4proto tcp notrack"]
+    chains["arriving"] = [
+        hook("filter", "prerouting", "mangle"),
+        "meta l4proto udp ct direction original goto clients",
+        f"ct status dnat ct direction reply meta mark set {VIP_TABLE}",
+    ]
+    chains["forward"] += [
+        "ct direction original jump destinations",
+        f"{balanced} jump {udp.ACCOUNTING}",
+        "ct status dnat accept",
+    ]
+    chains["input"] += [f"{balanced} ct mark {udp.RELAYED} goto {udp.ACCOUNTING}", "ct status dnat drop"]
+    chains["output"].insert(2, f"{balanced} goto {udp.ACCOUNTING}")  # These are the relay's replies.
 
 
 def _clients(view: BalancerView) -> list[str]:
