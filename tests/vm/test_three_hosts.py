@@ -59,7 +59,7 @@ class Lab:
 
     def start(self, *more: str) -> None:
         said = self.nova0("lab1", "up", "--daemon", "--host", "lab1", *more, timeout_s=120)
-        token = re.search(r"nova0 join - <<< (\S+)", said).group(1)
+        token = re.search(r"nova0 join .*<<< (\S+)", said).group(1)
         for name in list(self.hosts)[1:]:
             self.nova0(name, "join", "-", "--daemon", "--host", name, said=token)
             token = self.nova0("lab1", "token").split()[-1]
