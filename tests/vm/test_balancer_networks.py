@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -15,6 +16,7 @@ from tests.vm.balancers import OPEN, Balanced, a_listener, a_monitor, a_pool
 from tests.vm.hosts import Switch
 from tests.vm.test_provider_networks import Wired
 from tests.vm.test_routers import FLOATING, WORLD, way_out
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.root
 
@@ -124,3 +126,19 @@ def test_destroying_the_host_removes_its_load_balancers(lab):
     with lb.host.inside():
         assert f"load balancer {lb.view.id}" in driver.sweep()
     assert driver.balancer_ids() == [] and not any(Path(f"/proc/{pid}/exe").exists() for pid in pids)
+
+
+def test_guests_and_routers_on_other_hosts_learn_that_an_address_was_reused(lab):
+    network, (first, second) = lab.network(50, six="dhcpv6-stateful"), lab.hosts
+    guest, old = lab.boot(network, second, 3), network.port(first, 9)
+    guest.run("ip", "addr", "add", f"{guest.port.ipv6[0]}/64", "dev", "eth0", "nodad", check=True)
+    router = lab.router(network)
+    caches = {"eth0": guest.run, lab.routers[router].ports[0].leg: partial(second.within, router)}
+    for device, inside in caches.items():
+        for address in old.addresses:
+            inside("ip", "neigh", "replace", address.ip, "lladdr", old.mac, "dev", device, "nud", "reachable")
+    del network.ports[old.id]
+    lab.apply(network)
+    network.ports[old.id] = first, (new := replace(old, mac="fa:16:3e:00:00:99"))
+    lab.apply(network)
+    wait_until(lambda: [inside("ip", "neigh").count(new.mac) for inside in caches.values()] == [2, 2], timeout_s=10)

@@ -97,6 +97,7 @@ def test_an_old_tls_version_works_if_it_is_enabled(lb, context):
         assert link.version() == "TLSv1.1"
 
 
+@pytest.mark.long
 def test_client_certificates(lb, context):
     def get(identity):
         with connect(lb, context(identity)) as link:

@@ -7,6 +7,7 @@ import signal
 import subprocess
 from contextlib import closing
 from pathlib import Path
+from uuid import uuid4
 
 import gevent
 import pytest
@@ -79,6 +80,7 @@ def test_ipv6(lb, site, protocol, monitor):
         assert not udp or exchange(link) == "b"
 
 
+@long
 def test_proxy_protocol_headers_and_prometheus(lb, site):
     pools = [a_pool(lb.a, protocol="PROXY"), a_pool(lb.b, protocol="PROXYV2")]
     web = a_listener(pools[1], 81, "HTTP", headers=("X-Forwarded-For", "X-Forwarded-Port", "X-Forwarded-Proto"))
@@ -125,7 +127,8 @@ def test_a_failed_member_gets_no_traffic_until_it_recovers(lb, site, protocol, k
     assert lb.names(udp=udp).keys() == {"a", "b"}
 
 
-@pytest.mark.parametrize("kind", ["TCP", pytest.param("PING", marks=long)])
+@pytest.mark.parametrize("kind", ["TCP", "PING"])
+@long
 def test_a_reload_keeps_the_health_of_members(lb, kind):
     pool = a_pool(lb.a.member(monitor_address="192.168.50.77"), lb.b, monitor=a_monitor(kind, timeout=1))
     lb.serve(pool)
@@ -137,6 +140,7 @@ def test_a_reload_keeps_the_health_of_members(lb, kind):
     assert (lb.names(), lb.state().healthy) == ({"a": 2, "b": 2}, {})
 
 
+@long
 def test_an_unused_pool_is_checked_with_its_http_settings(lb):
     path = "/a'\"#$HOME%[src]\\{}"
     values = {"url_path": path, "expected_codes": "201, 203", "http_version": 1.1, "domain_name": "example.org"}
@@ -207,6 +211,21 @@ def test_udp_reaches_members_of_the_other_ip_version(lb, site, to_ipv6, monkeypa
     assert lb.pids() == []
 
 
+@long
+def test_the_largest_load_balancer_is_applied(lb):
+    def members(count):
+        return (lb.a.member(id=str(uuid4()), weight=256) for _ in range(count))
+
+    sticky = {"session_persistence": Persistence(type="SOURCE_IP")}
+    web = a_pool(*members(900), monitor=a_monitor("TCP", delay=60, timeout=30), **sticky)
+    datagrams = a_pool(*members(900), protocol="UDP", monitor=a_monitor("PING", delay=60), **sticky)
+    lb.set(web, datagrams, a_listener(datagrams), *(a_listener(web, port) for port in range(1, 190)))
+    wait_until(lambda: len(lb.state().healthy) == 1800)
+    assert lb.names() == lb.names(udp=True) == {"a": 4}
+    listeners = (a_listener(web, port, timeout_member_data=port) for port in range(1, 190))
+    assert "Use equal timeouts" in lb.attempt(web, *listeners).error
+
+
 def test_changes_drop_no_connection_and_lose_no_count(lb):
     pool = a_pool(lb.a)
     web, stream = a_listener(pool), a_listener(tcp := a_pool(lb.b, protocol="TCP"), 81)
@@ -262,6 +281,7 @@ def test_a_bad_configuration_leaves_the_old_one_running_also_after_a_crash(lb):
         lb.get()
 
 
+@long
 def test_a_new_agent_adopts_and_repairs(lb):
     listener = lb.serve(a_pool(lb.a))
     with lb.connect() as held:

@@ -19,6 +19,7 @@ import msgspec
 from gevent.lock import RLock
 
 from nova0.host.network import forwarding, host_dns, links, requirements, shaping
+from nova0.host.network.announcements import ReusedAddresses
 from nova0.host.network.balancers import slots
 from nova0.host.network.balancers.driver import Balancer
 from nova0.host.network.bridge import same_network
@@ -66,6 +67,7 @@ class LinuxNetworkDriver(Builder):
         self._vpns = Vpns(host, cluster_id, self.directory, self._views, self.plug)
         self._kernel_events: KernelEvents | None = None  # of the host
         self._firewall_monitor = FirewallMonitor(host)
+        self._reused: dict[str, ReusedAddresses] = {}
         self._lock = RLock()
 
     def open(self) -> None:
@@ -134,6 +136,8 @@ class LinuxNetworkDriver(Builder):
             except NetworkError:  # rules are loaded for all networks at once: this one must not keep others from theirs
                 self._put_back(view.id, known)
                 raise
+            if not view.segment:
+                self._reused.setdefault(view.id, ReusedAddresses()).announce(view)
             for served in (view, *self._routed_to(view)):
                 self._serve(served)
             limits = {port.id: port.limits for port in known.ports} if known else {}
@@ -273,6 +277,7 @@ class LinuxNetworkDriver(Builder):
         with self._lock:
             self._dhcp(network_id).stop()
             self._built.pop(network_id, None)
+            self._reused.pop(network_id, None)
             self._leases.forget(network_id)
             self._bridges.remove(network_id)
             self._gateways.forget(network_id)

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import _socket
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, closing, suppress
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from ipaddress import ip_network
 from pathlib import Path
 from typing import NamedTuple
 
-from nova0.host.network import gateway, links
+from nova0.host.network import announcements, gateway, links
 from nova0.host.network.namespace import Namespace, settle
 from nova0.objects.network.topology import NetworkView, Port, link_local, without_rules
 
@@ -81,7 +80,8 @@ def connect(networks: HostNetworks, namespace: Namespace, port_ids: Sequence[str
         links.change(host, step, "ip", lines, inside=inside)
     for version in {6 if ":" in address.ip else 4 for one in interfaces for address in one.port.addresses}:
         _route(host, inside, interfaces, version)
-    namespace.run(lambda: _send_gratuitous_arp(interfaces))
+    if lan := [(port.tap, one.ip, port.mac) for port, _, physical in interfaces if physical for one in port.addresses]:
+        namespace.run(lambda: announcements.send(lan))
 
 
 def _route(host: str, inside: str, interfaces: Sequence[Interface], version: int) -> None:
@@ -119,13 +119,3 @@ def _routes(interface: Interface, version: int, everything: str) -> Iterator[tup
             # The firewall relies on the network's own subnets never being routed through a gateway.
             if not any(destination.overlaps(one) and destination.prefixlen >= one.prefixlen for one in subnets):
                 yield to, device if ip_network(nexthop).is_unspecified else f"via {nexthop} {device} onlink"
-
-
-def _send_gratuitous_arp(interfaces: Sequence[Interface]) -> None:
-    """Update the neighbours that remember an earlier user of an address. This runs inside the namespace."""
-    with closing(_socket.socket(_socket.AF_PACKET, _socket.SOCK_DGRAM, 0)) as link:
-        for port, _, _ in interfaces:
-            header = bytes.fromhex("0001 0800 0604 0001" + port.mac.replace(":", ""))
-            for address in map(_socket.inet_aton, port.ipv4):
-                with suppress(OSError):
-                    link.sendto(header + address + bytes(6) + address, (port.tap, 0x0806, 0, 0, b"\xff" * 6))
