@@ -13,7 +13,7 @@ import gevent
 import pytest
 from msgspec.structs import replace
 
-from nova0.host.network.balancers import data_path, haproxy, slots
+from nova0.host.network.balancers import confinement, data_path, haproxy
 from nova0.host.network.dnsmasq import Dhcp
 from nova0.objects.network.balancers import L7Policy, L7Rule, Persistence
 from tests.vm.balancers import OPEN, Balanced, a_listener, a_monitor, a_pool, exchange, request
@@ -336,6 +336,8 @@ def test_processes_are_confined_and_cannot_read_each_others_files(lb, site):
         assert "haproxy.cfg" in readable(lb.slot.uid)
         assert readable(other.slot.uid) == []
     process = Path(f"/proc/{lb.pids()[0]}")
-    assert {"CapPrm:\t0000000000000000", "NoNewPrivs:\t1"} <= set((process / "status").read_text().splitlines())
+    assert {"CapPrm:\t0000000000000000", "NoNewPrivs:\t1", "THP_enabled:\t0"} <= set(
+        (process / "status").read_text().splitlines()
+    )
     assert "unlimited" not in next(one for one in (process / "limits").read_text().splitlines() if "data size" in one)
-    assert os.getpriority(os.PRIO_PROCESS, int(process.name)) == min(19, os.nice(0) + slots.NICENESS)
+    assert os.getpriority(os.PRIO_PROCESS, int(process.name)) == min(19, os.nice(0) + confinement.NICENESS)

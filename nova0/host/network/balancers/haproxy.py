@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 import os
 import re
-import resource
 import shutil
 import subprocess
 import time
@@ -13,13 +12,15 @@ from contextlib import suppress
 
 from gevent.lock import Semaphore
 
-from nova0.host.network.balancers import udp_relay
+from nova0.host.network import links
+from nova0.host.network.balancers import confinement, udp_relay
 from nova0.host.network.balancers.admin_socket import AdminSocket
 from nova0.host.network.balancers.config import ADMIN_SOCKET, FILE, SERVER_STATE, SOCKETS, Config
 from nova0.host.network.balancers.counters import Counters
 from nova0.host.network.balancers.driver import BalancerError
-from nova0.host.network.balancers.slots import LOW_PRIORITY, Slot, make_directory
+from nova0.host.network.balancers.slots import Slot, make_directory
 from nova0.host.network.requirements import PATH
+from nova0.objects.fields import one_line
 from nova0.system import atomic_file, programs
 
 LOG = logging.getLogger(__name__)
@@ -82,9 +83,9 @@ class Haproxy:
 
         It validates the configuration first, so the current process is untouched if this raises BalancerError.
         """
-        if shutil.which("haproxy", path=PATH) is None:
+        if (program := shutil.which("haproxy", path=PATH)) is None:
             raise BalancerError("HAProxy is missing on the host. An administrator must install the package haproxy.")
-        command = [*self._confinement(config, namespace), "haproxy", "-D", "-f", FILE]
+        command = [*self._confinement(config, namespace), program, "-D", "-f", FILE]
         command += ["-x", ADMIN_SOCKET] if self.runs() else []
         self._write(config.files | {SERVER_STATE: self._server_state(config)})
         if old := self._pids():
@@ -97,6 +98,8 @@ class Haproxy:
         if done.returncode:
             alerts = " ".join(re.findall(r"\[ALERT\].*? : (.*)", done.stderr)) or done.stderr
             raise BalancerError(_explain(alerts, config)) from OSError(alerts[:1000])
+        if done.stdout and not old:
+            LOG.warning("load balancer %s: %s", config.view.id, one_line(done.stdout))
         self._old += [self._current] if self._current else []
         self._current, deadline = None, time.monotonic() + START_TIMEOUT_S
         while self._current_pid() in old and time.monotonic() < deadline:  # It has not handled its signal yet.
@@ -175,17 +178,8 @@ class Haproxy:
         view, uid = config.view, self._slot.uid
         memory = BASE_MEMORY + view.threads * MEMORY_PER_THREAD + view.max_connections * MEMORY_PER_CONNECTION
         files = 2 * view.max_connections + len(config.checked) + len(view.listeners) * len(view.vips) + 500
-        allowed = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-        if files > allowed and programs.run(["prlimit", f"--nofile={files}", "true"], env={"PATH": PATH}).returncode:
-            if self._current is None:
-                LOG.warning("load balancer %s may open %d files, but needs %d at full load", view.id, allowed, files)
-            files = allowed
-        return [
-            *("nsenter", f"--net={namespace}", f"--wd={self._directory}", "--"),
-            *LOW_PRIORITY,
-            *("prlimit", f"--data={memory}", f"--nofile={files}", "--core=0", "--"),
-            *("setpriv", f"--reuid={uid}", f"--regid={uid}", "--clear-groups", "--no-new-privs", "--"),
-        ]
+        arguments = map(str, (uid, memory, files, self._directory))
+        return [*links.entering(namespace), *programs.python_module(confinement.__name__), *arguments]
 
 
 def _explain(alerts: str, config: Config) -> str:

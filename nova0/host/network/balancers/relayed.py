@@ -12,7 +12,7 @@ import msgspec
 from nova0.host.network import links
 from nova0.host.network.balancers import udp_relay
 from nova0.host.network.balancers.interfaces import RELAY_RANGES, Interface
-from nova0.host.network.balancers.slots import LOW_PRIORITY, Slot, make_directory
+from nova0.host.network.balancers.slots import Slot, make_directory
 from nova0.host.network.requirements import PATH
 from nova0.objects.network.balancers import BalancerView, Member
 from nova0.system import atomic_file, programs
@@ -61,8 +61,8 @@ class Relay:
         make_directory(self._file.parent, 0o2750, self._slot.uid)
         atomic_file.write(self._file, msgspec.json.encode(targets), 0o640, sync=False)
         if self._pid is None or self.has_exited():
-            command = [*links.entering(self._namespace), *LOW_PRIORITY, "setpriv", "--no-new-privs", "--"]
-            command += [*programs.python_module(udp_relay.__name__), str(self._slot.uid), str(self._file)]
+            command = [*links.entering(self._namespace), *programs.python_module(udp_relay.__name__)]
+            command += [str(self._slot.uid), str(self._file)]
             if (done := programs.run(command, env={"PATH": PATH})).returncode:
                 raise OSError(f"starting the UDP relay failed: {done.stderr[-300:]}")
             self._pid = self._find()

@@ -18,8 +18,6 @@ from nova0.host.network.dnsmasq import Dhcp
 ROOT = Path("/run/nova0-balancers")
 UIDS = range(0x7FE0_0000, 0x7FE1_0000)  # These are between the ranges of the lxc and uml drivers.
 KILL_TIMEOUT_S = 10.0
-NICENESS, OOM_SCORE = 5, 500
-LOW_PRIORITY = ("choom", "-n", str(OOM_SCORE), "--", "nice", "-n", str(NICENESS))  # This is a command prefix.
 
 
 class Slot:

@@ -1,14 +1,13 @@
 """A program that relays UDP flows to members of the other IP version, which the kernel's NAT cannot do.
 
 nftables still chooses the member, and redirects the flow to a local address that stands for that member. A JSON file
-maps these addresses to members. This module imports only the standard library.
+maps these addresses to members. This module needs no third-party package.
 """
 
 from __future__ import annotations
 
 import json
 import os
-import resource
 import selectors
 import socket
 import time
@@ -16,9 +15,12 @@ from collections import OrderedDict
 from contextlib import suppress
 from typing import NamedTuple
 
+from nova0.host.network.balancers.confinement import confine
+
 NAME = "nova0-udp-relay"
 PORT = 1024
 MAX_FLOWS = 4000  # A further flow replaces the one that has been idle the longest.
+MAX_MEMORY = 128 << 20
 IDLE_TIMEOUT_S = 120.0
 _IP_PKTINFO, _IP_FREEBIND = 8, 15
 _MAX_DATAGRAM = 65535
@@ -92,11 +94,8 @@ def main(uid: str, members_file: str) -> None:
     """Drop all privileges, listen, and continue in the background."""
     with open("/proc/self/comm", "w") as name:
         name.write(NAME)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (MAX_FLOWS + 96, MAX_FLOWS + 96))
     os.chdir("/")
-    os.setgroups([])
-    os.setgid(int(uid))
-    os.setuid(int(uid))
+    confine(int(uid), MAX_MEMORY, MAX_FLOWS + 96)
     relay = _Relay(members_file)
     if os.fork() == 0:
         os.setsid()
