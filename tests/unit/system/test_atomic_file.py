@@ -58,6 +58,8 @@ ALLOWED = {
     ("nova0/host/virt/qemu_watchdog.py", "_lock_of"): "a lock: holds nothing",
     ("nova0/host/virt/qemu_watchdog.py", "main"): "a setting of the kernel's",
     ("nova0/host/network/namespace.py", "settle"): "settings of the kernel's",
+    ("nova0/host/network/balancers/confinement.py", "confine"): "This is a setting of the process in /proc.",
+    ("nova0/host/network/balancers/udp_relay.py", "main"): "This is a setting of the process in /proc.",
     ("nova0/mesh/trust/keys.py", "only_one"): "a lock: holds nothing",
     ("nova0/mesh/trust/tokens.py", "TokenStore._open"): "a lock: holds nothing",
     ("nova0/mesh/trust/identity.py", "_writing"): "a lock: holds nothing",

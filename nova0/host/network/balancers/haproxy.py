@@ -31,10 +31,10 @@ HUNG_AFTER_S = 30.0
 BASE_MEMORY, MEMORY_PER_THREAD, MEMORY_PER_CONNECTION = 256 << 20, 16 << 20, 96 << 10
 _STARTING = Semaphore(16)
 _REASONS = {
-    "regex": "a regular expression is invalid",
-    "cipher": "the TLS cipher list has no usable cipher",
-    "memory": "it needs more memory than a load balancer may use",
-    "certificate|private key|crt|ca-file|crl": "a certificate, private key or revocation list is invalid or too weak",
+    ("regex",): "a regular expression is invalid",
+    ("cipher",): "the TLS cipher list has no usable cipher",
+    ("memory",): "it needs more memory than a load balancer may use",
+    ("certificate", "private key", "crt", "ca-file", "crl"): "a certificate, private key or CRL is invalid or too weak",
 }
 
 
@@ -96,8 +96,8 @@ class Haproxy:
         except subprocess.TimeoutExpired:
             raise BalancerError(f"HAProxy did not load the configuration within {START_TIMEOUT_S:g} s.") from None
         if done.returncode:
-            alerts = " ".join(re.findall(r"\[ALERT\].*? : (.*)", done.stderr)) or done.stderr
-            raise BalancerError(_explain(alerts, config)) from OSError(alerts[:1000])
+            alerts = " ".join(line for line in done.stderr.splitlines() if line.startswith("[ALERT]"))
+            raise BalancerError(_explain(alerts, config)) from OSError(alerts[:1000] or done.stderr[-1000:])
         if done.stdout and not old:
             LOG.warning("load balancer %s: %s", config.view.id, one_line(done.stdout))
         self._old += [self._current] if self._current else []
@@ -184,9 +184,9 @@ class Haproxy:
 
 def _explain(alerts: str, config: Config) -> str:
     """Return a message for the project, which names the listener or pool and repeats nothing of HAProxy's output."""
-    reason = next((text for pattern, text in _REASONS.items() if re.search(pattern, alerts, re.IGNORECASE)), "")
+    reason = next((text for words, text in _REASONS.items() if any(word in alerts.lower() for word in words)), "")
     subject = "the configuration"
-    if line := re.search(rf"{FILE}:(\d{{1,9}})", alerts):
+    if line := re.search(r"\.cfg:(\d{1,9})", alerts):
         before = "\n".join(config.files[FILE].splitlines()[: int(line[1])])
         for kind, part_id in re.findall(r"^(frontend|backend) (\S{36})", before, re.MULTILINE)[-1:]:
             subject = f"{'listener' if kind == 'frontend' else 'pool'} {part_id}"
