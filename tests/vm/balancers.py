@@ -14,7 +14,7 @@ import msgspec
 from gevent.pool import Group
 from msgspec.structs import replace
 
-from nova0.objects.network.balancers import BalancerState, BalancerView, Listener, Member, MemberPool, Monitor
+from nova0.objects.network.balancers import BalancerState, BalancerView, HealthMonitor, Listener, Member, MemberPool
 from nova0.objects.network.topology import Rule
 from tests.vm.hosts import Host
 from tests.vm.networks import network_driver
@@ -101,8 +101,8 @@ def a_listener(pool: MemberPool | None, port: int = 80, protocol: str = "", **va
     return Listener(id=str(uuid4()), protocol=protocol, protocol_port=port, default_pool_id=pool and pool.id, **values)
 
 
-def a_monitor(kind: str, **values) -> Monitor:
-    return Monitor(**{"type": kind, "delay": 0, "timeout": 2, "max_retries": 1, "max_retries_down": 1} | values)
+def a_monitor(kind: str, **values) -> HealthMonitor:
+    return HealthMonitor(**{"type": kind, "delay": 0, "timeout": 2, "max_retries": 1, "max_retries_down": 1} | values)
 
 
 def request(link: socket.socket, path: str = "/", headers: dict[str, str] | None = None) -> http.client.HTTPResponse:

@@ -55,6 +55,13 @@ def test_requests_continue_after_a_member_and_then_the_host_die(real, request):
     wait_for_answers_from("a", "b", "c")
     answers.clear()
 
+    started = slots_of(real.lab, "lab2")[balancer["id"]].processes()
+    real.lab.nova0("lab2", "down")
+    gevent.sleep(6)  # The controller checks for lost hosts every 5 seconds, and must not move it yet.
+    real.lab.nova0("lab2", "up", "--daemon", timeout_s=120)
+    wait_for_answers_from("a", "b", "c")
+    assert all(answers) and slots_of(real.lab, "lab2")[balancer["id"]].processes() == started
+
     [(victim,)] = real.sql("SELECT uuid FROM instance WHERE name = 'a'")
     with real.libvirt("lab1") as connection:
         connection.lookupByUUIDString(victim).destroy()

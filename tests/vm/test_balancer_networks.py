@@ -36,7 +36,7 @@ def answers(lb, **where) -> set[str]:
     return {*lb.names(2, **where), *lb.names(2, udp=True, **where)}
 
 
-@pytest.mark.long
+@pytest.mark.full
 def test_a_floating_ip_serves_the_world_and_the_members(lab):
     front, back = lab.network(50), lab.network(51)
     guest = lab.boot(back, lab.hosts[1], 3, *OPEN)
@@ -73,7 +73,7 @@ def test_it_does_not_route_between_its_networks_and_follows_their_changes(lab):
         assert lb.balancer.network_ids() == {front.id} and lb.ports[1].tap not in host.run("ip", "link")
 
 
-@pytest.mark.parametrize("kind", ["provider", pytest.param("nat", marks=pytest.mark.long)])
+@pytest.mark.parametrize("kind", ["provider", pytest.param("nat", marks=pytest.mark.full)])
 def test_members_cannot_be_hosts_the_metadata_service_or_other_projects(lab, kind):
     own, other = lab.hosts
     for driver in lab.network_drivers.values():
@@ -107,7 +107,7 @@ def test_members_cannot_be_hosts_the_metadata_service_or_other_projects(lab, kin
             assert lb.names(1, place=other) == lb.names(1, place=lab.world) == {"w": 1}
 
 
-@pytest.mark.long
+@pytest.mark.full
 def test_a_member_may_have_a_hosts_address_on_its_own_network(lab):
     network = lab.network(50, first="10.77.0")
     guest = lab.boot(network, lab.hosts[1], 11, *OPEN)
@@ -117,7 +117,7 @@ def test_a_member_may_have_a_hosts_address_on_its_own_network(lab):
         assert answers(lb) == {"a", "b"}
 
 
-@pytest.mark.long
+@pytest.mark.full
 def test_destroying_the_host_removes_its_load_balancers(lab):
     lb = Balanced(lab, None, lab.network(50))
     lb.serve(a_pool())

@@ -29,7 +29,7 @@ def reject(*rules: L7Rule) -> L7Policy:
     return L7Policy(action="REJECT", rules=rules)
 
 
-@pytest.mark.long
+@pytest.mark.full
 def test_each_rule_matches_what_it_names(lb):
     cases = [  # Each has a rule, a request that matches, and one that does not.
         (rule("HOST_NAME", "EQUAL_TO", "a.org"), ("/", {"Host": "A.org:81"}), ("/", {"Host": "aa.org"})),
@@ -48,7 +48,7 @@ def test_each_rule_matches_what_it_names(lb):
         assert (lb.get(*matching, port=port).status, lb.get(*other, port=port).status) == (403, 200), one
 
 
-@pytest.mark.long
+@pytest.mark.full
 def test_the_first_matching_policy_wins(lb):
     default, other = a_pool(lb.a), a_pool(lb.b)
     x, y, z = (rule("PATH", "CONTAINS", letter) for letter in "xyz")

@@ -87,7 +87,7 @@ def test_termination_follows_sni_versions_ciphers_alpn_and_hsts(lb, context):
     assert sorted(path.stat().st_mode & 0o777 for path in with_keys) == [0o600, 0o640]
 
 
-@pytest.mark.long
+@pytest.mark.full
 @pytest.mark.filterwarnings("ignore:ssl.TLSVersion")
 def test_an_old_tls_version_works_if_it_is_enabled(lb, context):
     terminate(lb, settings(FIRST, versions=("TLSv1.1",), ciphers="ECDHE-ECDSA-AES128-SHA"))
@@ -97,7 +97,7 @@ def test_an_old_tls_version_works_if_it_is_enabled(lb, context):
         assert link.version() == "TLSv1.1"
 
 
-@pytest.mark.long
+@pytest.mark.full
 def test_client_certificates(lb, context):
     def get(identity):
         with connect(lb, context(identity)) as link:
@@ -119,7 +119,7 @@ def test_client_certificates(lb, context):
     assert [get(one).status for one in (None, FIRST, SECOND)] == [200, 200, 403]
 
 
-@pytest.mark.long
+@pytest.mark.full
 @pytest.mark.parametrize("kind", ["HTTPS", "TLS-HELLO"])
 def test_reencryption_and_tls_monitors(lb, site, context, kind):
     good, revoked = (
@@ -138,7 +138,7 @@ def test_reencryption_and_tls_monitors(lb, site, context, kind):
         assert request(link).seen["name"] == "g"
 
 
-@pytest.mark.long
+@pytest.mark.full
 def test_errors_name_the_setting_and_reveal_no_key_or_path(lb, caplog):
     mismatched = SECOND.pem.replace(SECOND.certificate, FIRST.certificate)
     for tls, reason in (

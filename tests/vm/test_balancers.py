@@ -22,7 +22,7 @@ from tests.vm.networks import NetworkDrivers
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.root
-long = pytest.mark.long
+full = pytest.mark.full
 both_protocols = pytest.mark.parametrize("protocol", ["TCP", "UDP"])
 
 
@@ -65,7 +65,7 @@ def test_weights_backups_and_algorithms(lb, site, protocol):
     assert lb.names(1, udp=protocol == "UDP", place=site.guest).keys() <= {"a", "b"}  # A member reaches itself.
 
 
-@long
+@full
 @pytest.mark.parametrize(("protocol", "monitor"), [("TCP", "HTTP"), ("TCP", "PING"), ("UDP", "UDP-CONNECT")])
 def test_ipv6(lb, site, protocol, monitor):
     a, b = lb.backends(site.guest, address=site.guest.port.ipv6[0])
@@ -80,7 +80,7 @@ def test_ipv6(lb, site, protocol, monitor):
         assert not udp or exchange(link) == "b"
 
 
-@long
+@full
 def test_proxy_protocol_headers_and_prometheus(lb, site):
     pools = [a_pool(lb.a, protocol="PROXY"), a_pool(lb.b, protocol="PROXYV2")]
     web = a_listener(pools[1], 81, "HTTP", headers=("X-Forwarded-For", "X-Forwarded-Port", "X-Forwarded-Proto"))
@@ -95,7 +95,7 @@ def test_proxy_protocol_headers_and_prometheus(lb, site):
     assert lb.get(port=83).status == 503
 
 
-@long
+@full
 @both_protocols
 def test_allowed_cidrs_and_connection_limit(lb, site, protocol):
     udp, pool = protocol == "UDP", a_pool(lb.a, protocol=protocol)
@@ -110,7 +110,7 @@ def test_allowed_cidrs_and_connection_limit(lb, site, protocol):
         assert exchange(first) if udp else request(first).seen
 
 
-@long
+@full
 @pytest.mark.parametrize(
     ("protocol", "kind"), [("HTTP", "HTTP"), ("TCP", "TCP"), ("TCP", "HTTP"), ("UDP", "HTTP"), ("UDP", "UDP-CONNECT")]
 )
@@ -128,7 +128,7 @@ def test_a_failed_member_gets_no_traffic_until_it_recovers(lb, site, protocol, k
 
 
 @pytest.mark.parametrize("kind", ["TCP", "PING"])
-@long
+@full
 def test_a_reload_keeps_the_health_of_members(lb, kind):
     pool = a_pool(lb.a.member(monitor_address="192.168.50.77"), lb.b, monitor=a_monitor(kind, timeout=1))
     lb.serve(pool)
@@ -140,7 +140,7 @@ def test_a_reload_keeps_the_health_of_members(lb, kind):
     assert (lb.names(), lb.state().healthy) == ({"a": 2, "b": 2}, {})
 
 
-@long
+@full
 def test_an_unused_pool_is_checked_with_its_http_settings(lb):
     path = "/a'\"#$HOME%[src]\\{}"
     values = {"url_path": path, "expected_codes": "201, 203", "http_version": 1.1, "domain_name": "example.org"}
@@ -150,7 +150,7 @@ def test_an_unused_pool_is_checked_with_its_http_settings(lb):
     assert (lb.a.requests[0]["line"], lb.a.requests[0]["host"]) == (f"OPTIONS {path} HTTP/1.1", "example.org")
 
 
-@long
+@full
 @pytest.mark.parametrize(
     ("protocol", "kind"), [("TCP", "SOURCE_IP"), ("UDP", "SOURCE_IP"), ("HTTP", "APP_COOKIE"), ("HTTP", "HTTP_COOKIE")]
 )
@@ -189,7 +189,7 @@ def test_udp_flows_are_counted_and_leave_a_removed_member(lb, monkeypatch):
     assert (lb.names(1, udp=True), lb.state().statistics[listener.id].total_connections) == ({"a": 1}, 3)
 
 
-@pytest.mark.parametrize("to_ipv6", [False, pytest.param(True, marks=long)])
+@pytest.mark.parametrize("to_ipv6", [False, pytest.param(True, marks=full)])
 def test_udp_reaches_members_of_the_other_ip_version(lb, site, to_ipv6, monkeypatch):
     monkeypatch.setattr(data_path, "SLOW_POLL_S", 0)
     a, b = lb.backends(site.guest, address=site.guest.port.addresses[to_ipv6].ip)
@@ -211,7 +211,7 @@ def test_udp_reaches_members_of_the_other_ip_version(lb, site, to_ipv6, monkeypa
     assert lb.pids() == []
 
 
-@long
+@full
 def test_the_largest_load_balancer_is_applied(lb):
     def members(count):
         return (lb.a.member(id=str(uuid4()), weight=256) for _ in range(count))
@@ -251,7 +251,7 @@ def test_changes_drop_no_connection_and_lose_no_count(lb):
     assert state.statistics[stream.id].bytes_in == 2 * len("GET / HTTP/1.1\r\nHost: lb\r\n\r\n")
 
 
-@long
+@full
 def test_a_change_waits_for_old_processes_and_then_ends_the_oldest(lb, monkeypatch):
     monkeypatch.setattr(haproxy, "MAX_OLD_PROCESSES", 1)
     lb.serve(pool := a_pool(lb.a, protocol="TCP"))
@@ -281,7 +281,7 @@ def test_a_bad_configuration_leaves_the_old_one_running_also_after_a_crash(lb):
         lb.get()
 
 
-@long
+@full
 def test_a_new_agent_adopts_and_repairs(lb):
     listener = lb.serve(a_pool(lb.a))
     with lb.connect() as held:
@@ -302,7 +302,7 @@ def test_a_new_agent_adopts_and_repairs(lb):
     assert (lb.state().error, run(*inside, "nft", "list", "ruleset")) == ("", rules)
 
 
-@long
+@full
 def test_a_lost_namespace_is_rebuilt_only_from_the_controllers_view(lb):
     lb.serve(pool := a_pool(lb.a))
     Dhcp("", lb.slot.path / lb.view.id).end()
@@ -312,7 +312,7 @@ def test_a_lost_namespace_is_rebuilt_only_from_the_controllers_view(lb):
     assert lb.get().status == 200
 
 
-@long
+@full
 def test_a_hung_process_is_replaced(lb, monkeypatch):
     monkeypatch.setattr(haproxy, "HUNG_AFTER_S", 0)
     lb.serve(a_pool(lb.a))

@@ -120,7 +120,7 @@ class Member(Struct, frozen=True, kw_only=True):
     monitor_port: PortNumber | None = None
 
 
-class Monitor(Struct, frozen=True, kw_only=True):
+class HealthMonitor(Struct, frozen=True, kw_only=True):
     """A health check. The fields from `http_method` to `expected_codes` are set for HTTP and HTTPS."""
 
     type: MonitorType
@@ -151,7 +151,7 @@ class MemberPool(Struct, frozen=True, kw_only=True):
     protocol: PoolProtocol
     lb_algorithm: Algorithm = "ROUND_ROBIN"
     members: tuple[Member, ...] = ()
-    monitor: Monitor | None = None
+    monitor: HealthMonitor | None = None
     session_persistence: Persistence | None = None
     tls: Tls | None = None
 

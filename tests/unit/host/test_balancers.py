@@ -11,11 +11,11 @@ from msgspec.structs import replace
 from nova0.host.guests import balancers
 from nova0.mesh.errors import Busy
 from nova0.objects.errors import NetworkError
-from nova0.objects.network.balancers import BalancerView, Member, MemberPool, Monitor, Statistics
+from nova0.objects.network.balancers import BalancerView, HealthMonitor, Member, MemberPool, Statistics
 from tests.waiting import wait_until
 
 MEMBER = Member(id=str(uuid4()), address="10.0.0.5", protocol_port=80)
-MONITOR = Monitor(type="TCP", delay=1, timeout=1, max_retries=1)
+MONITOR = HealthMonitor(type="TCP", delay=1, timeout=1, max_retries=1)
 
 
 def assign(lab, view=None):

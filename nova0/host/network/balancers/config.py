@@ -16,7 +16,7 @@ from nova0.host.network.balancers import policies
 from nova0.host.network.balancers.driver import BalancerError
 from nova0.host.network.balancers.policies import fetch, word
 from nova0.host.network.balancers.probes import is_probed, monitor_target
-from nova0.objects.network.balancers import BalancerView, Listener, Member, MemberPool, Monitor, Tls, TlsVersion
+from nova0.objects.network.balancers import BalancerView, HealthMonitor, Listener, Member, MemberPool, Tls, TlsVersion
 
 FILE, SERVER_STATE, SOCKETS = "haproxy.cfg", "server-state", "sockets"
 ADMIN_SOCKET = f"{SOCKETS}/admin"
@@ -204,7 +204,7 @@ class Config:
         return f"ca-file {self._file(tls.ca)}" + (f" crl-file {self._file(tls.crl)}" if tls.crl else "")
 
 
-def _check_options(pool: MemberPool, monitor: Monitor, member: Member, tls: str) -> str:
+def _check_options(pool: MemberPool, monitor: HealthMonitor, member: Member, tls: str) -> str:
     """Return how a check connects. It uses the pool's TLS and PROXY protocol unless it has its own address or port."""
     like_traffic = member.monitor_address is None and member.monitor_port is None
     options = _PROXY_PROTOCOLS.get(pool.protocol, "") if like_traffic else ""
@@ -224,7 +224,7 @@ def _tls_options(tls: Tls) -> str:
 
 
 def _is_http(listener: Listener) -> bool:
-    return listener.protocol not in ("TCP", "HTTPS") or bool(listener.policies)
+    return listener.protocol not in ("TCP", "HTTPS")
 
 
 def _bracketed(address: str) -> str:

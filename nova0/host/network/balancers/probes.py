@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 
 from nova0.host.network.namespace import Namespace
-from nova0.objects.network.balancers import MAX_PARTS, BalancerView, Member, MemberPool, Monitor
+from nova0.objects.network.balancers import MAX_PARTS, BalancerView, HealthMonitor, Member, MemberPool
 
 NEIGHBOUR_TIMEOUT_S = 4.0  # The kernel reports an unanswered ARP request only every three seconds.
 _IP_RECVERR, _IPV6_RECVERR, _SO_SNDBUFFORCE, _SO_RCVBUFFORCE = 11, 25, 32, 33
@@ -32,7 +32,7 @@ def monitor_target(member: Member) -> Target:
 
 @dataclass
 class _Check:
-    monitor: Monitor
+    monitor: HealthMonitor
     target: Target
     sent_at: float = float("-inf")
     is_pending: bool = False
