@@ -269,7 +269,7 @@ class ConductorAgent(ConductorAPI):
             self.store.write(lambda: vpns.reported(host, states))
 
     def balancer_revisions(self) -> dict[str, int]:
-        return next(iter(self.store.read(partial(balancers.REVISIONS.each, self._host()))), {})
+        return balancers.revisions(self.store, self._host())
 
     def balancer(self, balancer_id: str) -> BalancerView | None:
         state_dir = self.controller.services.state_dir

@@ -58,5 +58,17 @@ def load(store: Store) -> None:
     Otherwise the database thread would import them, and a request could wait forever for the same import lock.
     """
     for spec in used_specs(store):
-        for reference in (*spec.tables, *spec.hooks.values(), *(data.index_class for data in spec.data)):
-            registry.resolve(reference)
+        _import(spec)
+
+
+def load_if_used(store: Store, name: str) -> bool:
+    """Return whether a service is in use, and import it as `load` does. Another process may have begun to use it."""
+    spec = registry.named(name)
+    if found := store.read(lambda: is_used(spec)):
+        _import(spec)
+    return found
+
+
+def _import(spec: ServiceSpec) -> None:
+    for reference in (*spec.tables, *spec.hooks.values(), *(data.index_class for data in spec.data)):
+        registry.resolve(reference)

@@ -1,6 +1,9 @@
 """The APIs that are loaded on demand can be disabled, replaced, missing in a cell, or used through a parent."""
 
+import subprocess
+import sys
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 from cell_tree import ok, tree_of
@@ -78,3 +81,25 @@ def test_a_cell_of_an_older_release_has_no_endpoints_for_newer_apis(tree, monkey
         for api in OPTIONAL:
             assert "Upgrade nova0" in str(ok(tree.top.demo.get(f"/cells/east/{api}/v1/things"), 501))
     wait_until(lambda: urls(tree.top.services, "east").keys() == current, "the upgraded cell has reported")
+
+
+UNUSED = """
+from gevent import monkey; monkey.patch_all()
+import pathlib, sys, pytest
+from tests.operations.world import CONTROLLER, World
+world = World(pathlib.Path(sys.argv[1]), pytest.MonkeyPatch())
+world.boot()
+world.machines[CONTROLLER].move_balancers()
+assert world.request("GET", "/nova0/v1/health-issues").ok
+packages = ("controller.balancer.", "controller.secrets.", "api.balancer", "api.secrets", "network.balancers.")
+print(*sorted(name.rpartition(".")[2] for name in sys.modules if any(one in name for one in packages)))
+world.close()
+"""
+
+
+@pytest.mark.once
+def test_a_cloud_that_does_not_use_them_imports_only_their_declarations(tmp_path):
+    command, root = [sys.executable, "-c", UNUSED, tmp_path], Path(__file__).parents[2]
+    done = subprocess.run(command, capture_output=True, text=True, cwd=root, timeout=120)
+    entry_points = {"driver", "slots", "secrets", "service"}  # These are the host's interface and the API's dispatcher.
+    assert set(done.stdout.split()) - entry_points == {"spec"}, done.stderr[-2000:]

@@ -9,6 +9,7 @@ from nova0.controller.balancer.tables import BalancerCertificateRow
 from nova0.controller.balancer.tree import Tree
 from nova0.controller.caller import Caller
 from nova0.controller.errors import BadRequest
+from nova0.controller.secrets import tls
 
 Use = Literal["certificate", "ca", "crl"]
 Sealed = dict[tuple[str, str], str]  # The keys are a use and a reference.
@@ -43,10 +44,6 @@ def read(caller: Caller, values: Any) -> Sealed:
     wanted = set(references(values))
     if len(wanted) > MAX_SECRETS:
         raise BadRequest(_TOO_MANY)
-    if not wanted:
-        return {}
-    from nova0.controller.secrets import tls  # Only TLS needs the X.509 library.
-
     return {(use, reference): tls.read(caller, reference, use) for use, reference in wanted}
 
 

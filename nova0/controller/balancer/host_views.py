@@ -14,6 +14,7 @@ from nova0.controller.balancer.tables import BalancerRow
 from nova0.controller.balancer.tree import Part, Tree
 from nova0.controller.errors import ApiError
 from nova0.controller.network import balancer_ports
+from nova0.controller.secrets import tls
 from nova0.objects.errors import NetworkError
 from nova0.objects.network.balancers import BalancerView
 
@@ -46,12 +47,8 @@ def view(host: str, id: str, state_dir: Path) -> BalancerView | None:
 
 
 def _decrypted(id: str, state_dir: Path) -> Pem:
-    if not (stored := certificates.stored(id)):
-        return {}
-    from nova0.controller.secrets import tls  # Only TLS needs the X.509 library.
-
     try:
-        return {key: tls.unseal(state_dir, sealed) for key, sealed in stored.items()}
+        return {key: tls.unseal(state_dir, sealed) for key, sealed in certificates.stored(id).items()}
     except ApiError as error:
         raise NetworkError(error.message) from None
 

@@ -6,9 +6,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 from nova0.controller.db.store import Store
-from nova0.controller.hooks import Hook, is_used
+from nova0.controller.hooks import Hook, load_if_used
 from nova0.controller.hosts.liveness import HostLiveness, unknown_status
-from nova0.controller.specs import registry
 from nova0.mesh.bus import Status
 from nova0.objects.network.balancers import BalancerState, BalancerView
 
@@ -25,9 +24,14 @@ DRAIN: Hook[[str, str, set[str]], str] = Hook("balancer_drain")
 RESTART_GRACE_S = 30.0
 
 
+def revisions(store: Store, host: str) -> dict[str, int]:
+    """Return the revisions of a host's load balancers. A host calls this before the other hooks are needed."""
+    return store.read(lambda: REVISIONS.one(host)) if load_if_used(store, "balancer") else {}
+
+
 def replace_lost_hosts(store: Store, liveness: HostLiveness, uptime_s: float) -> int:
     """Move the load balancers of lost hosts, and return the number of changes. `uptime_s` is the controller's."""
-    if not store.read(lambda: is_used(registry.named("balancer"))):
+    if not load_if_used(store, "balancer"):
         return 0
     statuses, evicted = {one.host: one for one in liveness.all()}, set(liveness.evicted())
     alive = {host for host, one in statuses.items() if one.alive} - evicted
