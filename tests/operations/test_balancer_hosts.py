@@ -83,6 +83,19 @@ def test_a_host_that_has_not_reported_yet_gets_a_grace_period(api, world, monkey
     assert takeover.replace_lost_hosts(world.store, liveness, takeover.RESTART_GRACE_S + 1) == 1
 
 
+def test_a_machine_that_runs_without_its_agents_keeps_it_until_it_is_forced_down(api, world, monkeypatch):
+    made = api.create()
+    monkeypatch.setattr(takeover, "_own_address", lambda host: "127.0.0.1")
+    monkeypatch.setattr(takeover, "PROBE_PORT", int(world.url.rpartition(":")[2]))
+    world.kill(host := api.host(made))
+    assert "nova0 is stopped" in api.wait(made, operating_status="ERROR")["fault"]
+    api("POST", f"pools/{made['pools'][0]['id']}/members", member=balancers.member(3, subnet_id=api.subnet()["id"]))
+    assert api.host(made) == host
+    world.fence(host)
+    world.machines[CONTROLLER].move_balancers()
+    assert api.wait(made, fault=None) and api.host(made) != host
+
+
 def test_a_drain_moves_it_or_says_that_it_remains(api, world):
     world.only("lab1")
     made = api.create(name="web")

@@ -57,7 +57,9 @@ def test_requests_continue_after_a_member_and_then_the_host_die(real, request):
 
     started = slots_of(real.lab, "lab2")[balancer["id"]].processes()
     real.lab.nova0("lab2", "down")
-    gevent.sleep(6)  # The controller checks for lost hosts every 5 seconds, and must not move it yet.
+    path = f"loadbalancers/{balancer['id']}"
+    wait_until(lambda: (shown := real.lbaas("GET", path))["fault"] or shown["host"] != "lab2", "the grace period", 180)
+    wait_for_answers_from("a", "b", "c")
     real.lab.nova0("lab2", "up", "--daemon", timeout_s=120)
     wait_for_answers_from("a", "b", "c")
     assert all(answers) and slots_of(real.lab, "lab2")[balancer["id"]].processes() == started

@@ -110,7 +110,7 @@ class Change:
         has_new_port = addresses.connect_members(self.caller, tree)
         row.updated_at = now()
         if has_new_port or not row.host:
-            placement.place(row, placement.alive(self.caller))
+            placement.place(row, placement.alive(self.caller) | {row.host})  # Only `repairs` gives up a host.
         else:
             placement.announce(row)
 

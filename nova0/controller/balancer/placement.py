@@ -50,17 +50,23 @@ def place(row: BalancerRow, hosts: set[str]) -> None:
     announce(row)
 
 
-def repairs(hosts: set[str], is_lost: Callable[[str], bool]) -> list[Callable[[], object]]:
-    """Return the writes that replace lost hosts with some of `hosts`. This function itself only reads."""
+def repairs(hosts: set[str], lost: set[str], running: set[str]) -> list[Callable[[], object]]:
+    """Return the writes that replace lost hosts with some of `hosts`. This function itself only reads.
+
+    The lost hosts in `running` have only lost their agents, and keep their load balancers unless they are forced down.
+    """
     names = ("id", "settings", "vip_port_id", "host", "standby", "stranded")
     rows = BalancerRow.where("TRUE ORDER BY created_at", names=names)
     bound = bindings.hosts_of([one.vip_port_id for one in rows])
-    serving = {one.host for one in HostRow.where("NOT forced_down", names=("host",)) if not is_lost(one.host)}
+    usable = {one.host for one in HostRow.where("NOT forced_down", names=("host",))}
+    serving, unattended = usable - lost, usable & running
     writes: list[Callable[[], object]] = []
     for row in rows:
         is_served = row.host in serving and bound.get(row.vip_port_id) == row.host
         stranded = ""
-        if not is_served or (row.host in hosts and row.standby not in serving and _wants_standby(row)):
+        if row.host in unattended:
+            stranded = "nova0 is stopped on its host. It may still forward traffic there, but changes must wait."
+        elif not is_served or (row.host in hosts and row.standby not in serving and _wants_standby(row)):
             try:
                 if len(_candidates(row, hosts)) > is_served:
                     writes.append(partial(_place_again, row.id, hosts))

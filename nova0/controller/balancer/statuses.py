@@ -32,8 +32,8 @@ def issues(services: Services) -> list[Issue]:
     return [
         Issue(
             row.host,
-            f"load balancer {row.id} has failed: {(row.stranded or row.fault).rstrip('.')}",
-            "start the host, or provide another one"
+            f"load balancer {row.id} needs attention: {(row.stranded or row.fault).rstrip('.')}",
+            "start nova0 on the host, or power it off and provide another host"
             if row.stranded
             else f"fix the cause, and run `openstack loadbalancer failover {row.id}`",
         )

@@ -1,14 +1,23 @@
-"""The hooks through which the conductor reaches the load balancer service, which is loaded only if it is in use."""
+"""Connects the conductor to the load balancer service, and decides when a host has lost its load balancers."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from itertools import compress
 from pathlib import Path
 
+from gevent import socket
+from gevent.pool import Pool
+
+from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.store import Store
 from nova0.controller.hooks import Hook, load_if_used
+from nova0.controller.hosts import host_records
 from nova0.controller.hosts.liveness import HostLiveness, unknown_status
 from nova0.mesh.bus import Status
+from nova0.mesh.settings import STANDARD_PORTS
 from nova0.objects.network.balancers import BalancerState, BalancerView
 
 # The first argument of each is a host's name. The path is the state directory.
@@ -17,11 +26,13 @@ VIEW: Hook[[str, str, Path], BalancerView | None] = Hook("balancer_view")
 REPORT: Hook[[str, list[BalancerState]], None] = Hook("balancer_report")
 NAMES: Hook[[str], dict[str, str]] = Hook("balancer_names")
 # balancer/placement.py describes these two.
-REPAIRS: Hook[[set[str], Callable[[str], bool]], list[Callable[[], object]]] = Hook("balancer_repairs")
+REPAIRS: Hook[[set[str], set[str], set[str]], list[Callable[[], object]]] = Hook("balancer_repairs")
 DRAIN: Hook[[str, str, set[str]], str] = Hook("balancer_drain")
 
 # HAProxy outlives the agents, so a restart of an agent or of the controller must not move a load balancer.
 RESTART_GRACE_S = 30.0
+PROBE_PORT = STANDARD_PORTS[-1]  # Firewalls admit this last port of the mesh's range, and nothing listens on it.
+PROBE_TIMEOUT_S, PROBE_ATTEMPTS = 0.3, 2
 
 
 def revisions(store: Store, host: str) -> dict[str, int]:
@@ -41,6 +52,30 @@ def replace_lost_hosts(store: Store, liveness: HostLiveness, uptime_s: float) ->
         silent_s = uptime_s if status.age_s is None else status.age_s
         return host not in alive and (host in evicted or status.status == Status.DOWN or silent_s > RESTART_GRACE_S)
 
-    if not store.read(lambda: REPAIRS.one(alive, is_lost)):
-        return 0
-    return len(store.write(lambda: [write() for write in REPAIRS.one(alive, is_lost)]))
+    def read() -> tuple[set[str], dict[str, str]]:
+        lost = {one.host for one in HostRow.where("TRUE", names=("host",)) if is_lost(one.host)}
+        return lost, {host: address for host in lost - evicted if NAMES.one(host) and (address := _own_address(host))}
+
+    lost, addresses = store.read(read)
+    # A machine that runs without its agents keeps its floating IPs, so a takeover would interrupt working traffic.
+    running = set(compress(addresses, Pool(100).map(_machine_answers, addresses.values())))
+    repairs = partial(REPAIRS.one, alive, lost, running)
+    return len(store.write(lambda: [write() for write in repairs()])) if store.read(repairs) else 0
+
+
+def _own_address(host: str) -> str:
+    """Return a host's cluster address, or an empty text if the host only simulates its networks."""
+    if (state := host_records.state_of(HostRow.known("host", host))) is None:
+        return ""
+    own = {one.partition("/")[0] for one in (*state.ipv4_addresses, *state.ipv6_addresses)}
+    return state.address if state.address in own else ""
+
+
+def _machine_answers(address: str) -> bool:
+    """Return whether a machine's kernel accepts or refuses a connection."""
+    for _ in range(PROBE_ATTEMPTS):
+        with suppress(OSError):
+            with suppress(ConnectionRefusedError):
+                socket.create_connection((address, PROBE_PORT), PROBE_TIMEOUT_S).close()
+            return True
+    return False

@@ -37,7 +37,7 @@ def populated(tenant):
 def lost_host(lab):
     id = lab.tenant().need("load balancers")
     with frozen_host(lab):
-        yield f"load balancer {id} has failed"
+        yield f"load balancer {id} needs attention"
 
 
 # The ignored attributes follow the reports of hosts.
