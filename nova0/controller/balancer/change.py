@@ -112,7 +112,7 @@ class Change:
         if has_new_port or not row.host:
             placement.place(row, placement.alive(self.caller) | {row.host})  # Only `repairs` gives up a host.
         else:
-            placement.announce(row)
+            placement.save_and_notify(row)
 
     def _nested_pool(self, values: Values) -> Part:
         if values.keys() != {"name"}:

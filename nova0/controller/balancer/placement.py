@@ -31,7 +31,7 @@ def alive(caller: Caller) -> set[str]:
     return {one.host for one in caller.services.hosts.all() if one.alive}
 
 
-def announce(row: BalancerRow) -> None:
+def save_and_notify(row: BalancerRow) -> None:
     """Save the row, and notify its host after the commit."""
     row.save()
     notify(Topic.BALANCERS, row.host)
@@ -47,7 +47,7 @@ def place(row: BalancerRow, hosts: set[str]) -> None:
     row.host, row.stranded = found[0], ""
     row.standby = found[1] if found[1:] and _wants_standby(row) else ""
     balancer_ports.bind(row.id, row.host, row.standby)
-    announce(row)
+    save_and_notify(row)
 
 
 def repairs(hosts: set[str], lost: set[str], running: set[str]) -> list[Callable[[], object]]:

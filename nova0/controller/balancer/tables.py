@@ -18,7 +18,7 @@ class BalancerRow(Table):
     own_subnets = JsonField(default=list)  # The VIP port keeps its addresses in these subnets without any member.
     host = CharField(default="", index=True)
     standby = CharField(default="")  # This host keeps the networks ready for a takeover.
-    stranded = TextField(default="")  # This says why no host took over from a host that is down.
+    stranded = TextField(default="")  # This says why it stays on a host whose agents are unreachable.
     revision = IntegerField(default=0)
     applied = IntegerField(default=0)  # This is the last revision that a host applied successfully.
     fault = TextField(default="")  # This says why the host cannot run the current revision.

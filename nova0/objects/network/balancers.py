@@ -1,6 +1,7 @@
 """A load balancer as its host must run it, and the state that the host reports.
 
-The fields have the names, units and meanings of the Octavia API. The controller leaves out everything that is disabled.
+The fields have the names, units and meanings of the Octavia API. Disabled parts are left out, except that a disabled
+pool remains without members.
 """
 
 from __future__ import annotations

@@ -35,7 +35,7 @@ async function enable(host) {
 function drain(host) {
   ask({
     title: t("Drain {name}", host),
-    text: t("The host is disabled, and its servers and volumes are migrated one at a time. The drain continues if you close this tab."),
+    text: t("The host is disabled, and its servers, volumes and load balancers are migrated one at a time. The drain continues if you close this tab."),
     confirm: t("Drain"),
     run: () => startOperation("drain", { host: host.name }, t("{name} is empty.", host)),
   });
