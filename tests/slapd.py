@@ -84,7 +84,9 @@ class Slapd:
         self.ca_file, self.password_file = files.ca, directory / "password"
         self.password_file.write_text(f"{READER_PASSWORD}\n")
         self.url, self.ldaps_url = (f"{scheme}://127.0.0.1:{free_port()}" for scheme in ("ldap", "ldaps"))
-        self._program, self._file = ROOT / "usr/sbin/slapd", directory / "slapd.conf"
+        libraries = next(ROOT.glob("usr/lib/*/libslapi*")).parent
+        self._program = ["env", f"LD_LIBRARY_PATH={libraries}", ROOT / "usr/sbin/slapd"]
+        self._file = directory / "slapd.conf"
         if has_tls:
             options += f"\nTLSCertificateFile {files.certificate}\nTLSCertificateKeyFile {files.key}"
         self._file.write_text(
@@ -98,11 +100,11 @@ class Slapd:
             *(entries or (user("ann"), user("bob"), group("staff", user_dn("ann")))),
         ]
         text = "\n".join(_ldif(*one) for one in entries)
-        subprocess.run([self._program, "-T", "add", "-q", "-f", self._file], input=text, text=True, check=True)
+        subprocess.run([*self._program, "-T", "add", "-q", "-f", self._file], input=text, text=True, check=True)
 
     def __enter__(self):
         urls = f"{self.url} {self.ldaps_url}"
-        self.process = subprocess.Popen([self._program, "-d", "0", "-f", self._file, "-h", urls])
+        self.process = subprocess.Popen([*self._program, "-d", "0", "-f", self._file, "-h", urls])
         self.admin = wait_until(self._connect, "slapd listens")
         return self
 
