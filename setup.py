@@ -18,7 +18,7 @@ setup(
     python_requires=">=3.11",
     packages=[*find_packages(include=["nova0", "nova0.*"]), "nova0.agents"],
     package_dir={"nova0.agents": "agents"},
-    package_data={"nova0": ["**/*.sql", "**/*.sh", "**/*.json", "**/*.cil", "webui/**/*", "py.typed"]},
+    package_data={"nova0": ["**/*.sql", "**/*.sh", "**/*.json", "**/*.cil", "**/*.txt", "webui/**/*", "py.typed"]},
     data_files=[],
     install_requires=[
         "pyzmq>=26",

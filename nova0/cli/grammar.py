@@ -10,7 +10,7 @@ Words = tuple[str, ...]
 
 NOUNS = """
     server snapshot image volume network balancer dns flavor profile share backup backup-plan vpn cert host baremetal
-    agent controller guest cell class operation operator sso sso-rule ldap
+    agent controller guest cell class operation operator sso sso-rule ldap addon
 """.split()  # noqa: SIM905
 SYNONYMS = {"create": "add", "add": "create", "delete": "rm", "rm": "delete", "list": "ls"}
 _SERVER_VERBS = "show rename copy start stop restart resize rebuild migrate rescue unrescue shelve unshelve expire"

@@ -49,6 +49,7 @@ GROUPS = {  # `nova0 help` shows the commands in this order.
     "RPC, agents and keys": "call cast mesh node tunnel",
 }
 ABOUT = {  # verbs that are nothing without a second word
+    "addon": "Manage optional services, such as Heat",
     "agent": "Inspect the agents of the cluster, or run one",
     "aws": "Configure AWS clients and S3 quotas",
     "balancer": "Manage load balancers",

@@ -47,6 +47,11 @@ def is_used(spec: ServiceSpec, store: Connection = DATABASE) -> bool:
     return not spec.loaded_for or any(store.rows(f"SELECT 1 FROM {table} LIMIT 1") for table in spec.loaded_for)  # noqa: S608
 
 
+def is_offered(spec: ServiceSpec) -> bool:
+    """Return False for an add-on that is disabled. Call this inside a transaction."""
+    return not spec.supervisor or is_used(spec)
+
+
 def used_specs(store: Store) -> list[ServiceSpec]:
     """Return the declarations of the services that are in use. Call this outside a transaction."""
     return store.read(lambda: list(filter(is_used, registry.specs())))

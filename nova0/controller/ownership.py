@@ -69,7 +69,8 @@ def inventory(services: Services, project_ids: Sequence[str], *, for_parent: boo
     alive = {status.host for status in services.hosts.all() if status.alive}
 
     def local() -> Inventory:
-        counted = [kind for kind in kinds() if not (for_parent and kind.is_mirrored)]
+        disabled = [kind for spec in registry.specs() if not hooks.is_offered(spec) for kind in spec.owned]
+        counted = [kind for kind in kinds() if kind not in disabled and not (for_parent and kind.is_mirrored)]
         resources = {kind.name: _count(kind, project_ids) for kind in counted}
         manual = [kind.name for kind in counted if resources[kind.name] and not kind.delete]
         return Inventory(

@@ -39,6 +39,7 @@ from nova0.controller.replication.standby import Sender
 from nova0.mesh.node import Node
 from nova0.objects.redundancy import Inheritance, Redundancy
 from nova0.processes import api_ports, demotion, node_options
+from nova0.processes.addons import Addons
 from nova0.processes.api_workers.pool import Pool
 from nova0.processes.api_workers.shared import Settings
 from nova0.processes.tls_agents import CertificateAgent, TlsAgent
@@ -99,6 +100,7 @@ class ControllerProcess:
         if node is None:
             self.mesh_proxy.redundancy = lambda: Redundancy(standby=self._standby.status() if self._standby else None)
             self.node.serve_locally(RedundancyAgent(self.mesh_proxy.redundancy, self._standby))
+        self._addons = Addons(self.controller.services, lambda: self.app)
         self.server: server.Handle | None = None
         self.pool: Pool | None = None
 
@@ -154,6 +156,7 @@ class ControllerProcess:
             self.pool.start()
         if self._standby:
             self._standby.start()
+        self._addons.start()
         log.info("API at %s", public_url())
 
     def see_store(self) -> None:
@@ -165,6 +168,7 @@ class ControllerProcess:
         return facts_of(self.node, self.note)
 
     def stop(self) -> None:
+        self._addons.stop()
         self._renewer.stop()
         if self._standby:
             self._standby.stop()

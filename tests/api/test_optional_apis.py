@@ -18,7 +18,7 @@ from nova0.controller.specs.model import Cells
 from nova0.objects.cell import Site
 from tests.waiting import wait_until
 
-OPTIONAL = {api.name for spec in registry.specs() if spec.loaded_for for api in spec.apis}
+OPTIONAL = {api.name for spec in registry.specs() if spec.loaded_for and not spec.supervisor for api in spec.apis}
 PER_SITE = OPTIONAL & {api.name for spec in registry.specs() if spec.cells is Cells.PER_SITE for api in spec.apis}
 
 

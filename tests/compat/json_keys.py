@@ -146,7 +146,7 @@ def run_everything(cli: Scenario) -> None:
     _shares(cli)
     _volumes(cli)
     _administration(cli)
-    cli.each("standby add lab2\nstandby status\ncontrollers\ntls status")
+    cli.each("standby add lab2\nstandby status\ncontrollers\ntls status\naddon list")
     cli.run("standby rm")
     _mesh(cli)
     _loss_of_a_host(cli, second)

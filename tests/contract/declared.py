@@ -7,9 +7,13 @@ from pathlib import Path
 from nova0.controller.specs import registry
 
 ADDITIONS = Path(__file__).parents[1] / "additions/service"
+ADDONS = [spec for spec in registry.specs() if spec.supervisor]  # Each needs a download, so it has its own test file.
 # Only the processes of the clouds install the additions, so that no other test of this process sees them.
 SPECS = sorted(
-    [*registry.specs(), *(runpy.run_path(str(one))["SPEC"] for one in ADDITIONS.glob("controller/*/spec.py"))],
+    [
+        *(spec for spec in registry.specs() if spec not in ADDONS),
+        *(runpy.run_path(str(one))["SPEC"] for one in ADDITIONS.glob("controller/*/spec.py")),
+    ],
     key=lambda spec: spec.layer,
 )
 OWNED = {kind.name: (spec, kind) for spec in SPECS for kind in spec.owned}

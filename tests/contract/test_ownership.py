@@ -10,7 +10,7 @@ import requests
 from nova0.controller.identity.class_list import CLASS
 from nova0.controller.specs.model import Cells
 from nova0.objects import state_files
-from tests.contract.declared import OWNED, SPECS, example
+from tests.contract.declared import ADDONS, OWNED, SPECS, example
 from tests.contract.lab import IDENTITY, refusal, running
 from tests.waiting import wait_until
 
@@ -167,7 +167,7 @@ def test_a_purge_includes_the_cells(lab):
 
 
 def test_every_table_is_declared_with_the_fate_of_its_project_columns(lab):
-    known = {(kind.table, kind.owner) for _, kind in OWNED.values()}
+    known = {(kind.table, kind.owner) for spec in SPECS + ADDONS for kind in spec.owned}
     known |= {(one.table, one.column) for spec in SPECS for one in spec.dependents}
     # The hooks `release_project` and the identity service edit these, which tests/api/test_purge.py verifies.
     known |= {("flavor", "projects"), ("volume_type", "projects"), ("user", "default_project_id")}

@@ -103,7 +103,8 @@ def download(cloud, image):
 
 
 def tracebacks(machines):
-    logs = (path for one in machines for path in one.state.glob("log/*.log"))
+    """Return the tracebacks in nova0's logs. Heat also logs one for each request that it refuses."""
+    logs = (path for one in machines for path in one.state.glob("log/*.log") if path.stem != "heat")
     return [
         f"{path}: {text[text.index('Traceback') :][:3000]}"
         for path in logs

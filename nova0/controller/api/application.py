@@ -34,8 +34,8 @@ declare(
         cfg.ListOpt(
             "enabled_apis",
             default=list(registry.apis()),
-            help="APIs that this process serves. dns, key-manager and load-balancer are optional. The service catalog "
-            "always lists the others, and nova0 commands require them. See docs/how-to/api-server.md.",
+            help="APIs that this process serves. dns, key-manager, load-balancer and orchestration are optional. The "
+            "service catalog always lists the others, and nova0 commands require them. See docs/how-to/api-server.md.",
         ),
         cfg.ListOpt(
             "wsgi_filters",

@@ -36,6 +36,7 @@ SPEC = ServiceSpec(
                     project_in_path=True,
                     is_stateless=True,
                 ),
+                Mount("/nova0/v1", ("api.addons",), only_below=("/addons",)),
                 Mount("/nova0/v1", ("api.nova0",)),
                 Mount("", ("api.versions.compute",)),
             ),

@@ -85,6 +85,7 @@ class Topic(Enum):
     BALANCERS = "balancers"  # The load balancers of the host with this name have changed.
     DNS = "dns"  # A zone or a TSIG key has changed.
     LAN_NAMES = "lan_names"  # A name or an address on the LAN may have changed.
+    ADDONS = "addons"  # An add-on was enabled or disabled.
     CELLS = "cells"  # A cell was added or removed.
     CHANGES = "changes"  # clients must read something again; with a `changes.batch.change`, or None for anything
 

@@ -20,6 +20,8 @@ from nova0.controller.identity.rows import Row, get_row
 
 MANAGER_GRANTABLE_ROLES = ("reader", "member", "manager")
 MAX_PER_DOMAIN = 1000  # The limit for managers. It applies separately to users, groups and projects.
+# Heat manages this domain. Its manager can also grant this role and set user options, and has no limit of accounts.
+STACK_DOMAIN_ID, STACK_USER_ROLE = "b7a1c3de5f0249c68d41e97a20c6f3b5", "heat_stack_user"
 _ASK_ADMINISTRATOR = " The target has roles that a manager cannot grant: ask an administrator."
 
 
@@ -97,8 +99,9 @@ def require_not_delegated(caller: Caller, action: str) -> None:
         refuse(action, " This action is not allowed with a token from an application credential, EC2 key or trust.")
 
 
-def is_manager_grantable(role: RoleRow | None) -> bool:
-    return role is not None and not role.domain_id and role.name in MANAGER_GRANTABLE_ROLES
+def is_manager_grantable(role: RoleRow | None, domain_id: str | None = None) -> bool:
+    names = (*MANAGER_GRANTABLE_ROLES, STACK_USER_ROLE) if domain_id == STACK_DOMAIN_ID else MANAGER_GRANTABLE_ROLES
+    return role is not None and not role.domain_id and role.name in names
 
 
 def check_actor_change(caller: Caller, action: str, actor_id: str, *, by_trusts: bool = False) -> None:
@@ -138,7 +141,8 @@ def check_expiry_change(caller: Caller, kind: str, row: Any, wanted: dict[str, A
 
 
 def check_domain_limit(caller: Caller, table: Any, domain_id: str, what: str) -> None:
-    if not caller.context.is_admin and table.select().where(table.domain_id == domain_id).count() >= MAX_PER_DOMAIN:
+    is_exempt = caller.context.is_admin or domain_id == STACK_DOMAIN_ID
+    if not is_exempt and table.select().where(table.domain_id == domain_id).count() >= MAX_PER_DOMAIN:
         raise errors.Forbidden(
             f"A manager can create at most {MAX_PER_DOMAIN} {what} in a domain. Ask an administrator to create more.",
             "OverQuota",
@@ -149,4 +153,6 @@ def _are_manager_grantable(held: Iterable[AssignmentRow], domain_id: str) -> boo
     rows = list(held)
     projects = (ProjectRow.one("id", id) for id in {row.target_id for row in rows} - {domain_id})
     roles = (RoleRow.one("id", id) for id in {row.role_id for row in rows})
-    return all(one and one.domain_id == domain_id for one in projects) and all(map(is_manager_grantable, roles))
+    return all(one and one.domain_id == domain_id for one in projects) and all(
+        is_manager_grantable(one, domain_id) for one in roles
+    )

@@ -9,7 +9,7 @@ import re
 from typing import Any
 
 from nova0.controller.db.identity_tables import CatalogServiceRow, EndpointRow, RegionRow
-from nova0.controller.hooks import Hook
+from nova0.controller.hooks import Hook, is_offered
 from nova0.controller.identity.spec import SPEC
 from nova0.controller.services import Services
 from nova0.controller.specs import registry
@@ -111,5 +111,7 @@ def _shown(row: Any) -> dict[str, Any]:
 def _built_in() -> list[tuple[ServiceSpec, Catalog]]:
     """Return the declared entries, beginning with that of this service."""
     added = {row.type for row in CatalogServiceRow.where("TRUE", names=("type",))}
-    specs = sorted(registry.specs(), key=lambda spec: (spec is not SPEC, bool(spec.loaded_for), spec.name))
+    specs = sorted(
+        filter(is_offered, registry.specs()), key=lambda spec: (spec is not SPEC, bool(spec.loaded_for), spec.name)
+    )
     return [(spec, one) for spec in specs for one in spec.catalog if not (one.is_fallback and one.type in added)]

@@ -153,6 +153,7 @@ class ServiceSpec:
     name: str
     layer: int  # A service may use the code and the resources of services with lower numbers.
     loaded_for: tuple[str, ...] = ()  # If this names tables, only a request or a row in one of them loads the service.
+    supervisor: Reference = ""  # This function runs an add-on, which a row in `loaded_for` enables.
     apis: tuple[Api, ...] = ()
     aws_apis: tuple[AwsApi, ...] = ()
     catalog: tuple[Catalog, ...] = ()

@@ -97,7 +97,7 @@ def _check(caller: Caller, action: str, needs: str, grant: Grant, role_id: str) 
             access.refuse(action)
         if needs == "manager":
             access.require_not_delegated(caller, action)
-        if needs == "manager" and not access.is_manager_grantable(role):
+        if needs == "manager" and not access.is_manager_grantable(role, domain_id):
             access.refuse(
                 action, f" A manager can grant and revoke only the roles {', '.join(access.MANAGER_GRANTABLE_ROLES)}."
             )

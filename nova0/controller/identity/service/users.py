@@ -154,7 +154,7 @@ def _get_for_change(caller: Caller, action: str, user_id: str, *, sets_password:
 
 def _check_and_hash(caller: Caller, wanted: UserAttributes) -> str | None:
     """Reject forbidden attributes, then return the hash of the new password if there is one."""
-    if wanted.options and not caller.context.is_admin:
+    if wanted.options and not access.has_role(caller, access.STACK_DOMAIN_ID, "manager"):
         raise errors.Forbidden(
             "user.options: only an administrator can set user options, because they override security settings."
         )

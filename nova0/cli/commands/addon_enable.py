@@ -1,0 +1,21 @@
+"""Install an add-on on this controller, and start it.
+
+The only add-on is heat, OpenStack's orchestration service. pip downloads it into the state directory.
+
+Example:
+    $ sudo nova0 addon enable heat
+    Heat 27.0.1 is running; `openstack stack` needs the package python-heatclient
+"""
+
+import argparse
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("name", metavar="NAME", choices=["heat"], help="name of the add-on: heat")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.cluster import addons
+
+    addons.enable(args)
+    return 0

@@ -1,0 +1,1 @@
+"""The Heat add-on, which runs OpenStack's orchestration service beside the controller."""

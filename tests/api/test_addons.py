@@ -1,0 +1,86 @@
+"""The controller's side of the Heat add-on. tests/contract/test_heat.py runs the real Heat."""
+
+import msgspec
+import pytest
+from cell_tree import ok, tree_of
+
+from nova0.controller.db.identity_tables import RoleRow
+from nova0.controller.heat import accounts, checkpoints, installation
+from nova0.controller.heat.checkpoints import Checkpoint, Report, Stopped
+from nova0.controller.heat.runner.database import MAX_BLOCKS
+from nova0.controller.heat.tables import BlockRow, HeatRow
+from nova0.controller.identity import access
+
+HEAT = "/nova0/v1/addons/heat"
+
+
+@pytest.fixture(scope="module")
+def top(tmp_path_factory):
+    with tree_of(tmp_path_factory.mktemp("addons")) as made:
+        yield made.top
+
+
+@pytest.fixture
+def installed(top, monkeypatch):
+    monkeypatch.setattr(installation, "obstacle", lambda _: "")
+    yield
+    ok(top.admin.delete(HEAT))
+
+
+def enable(top):
+    ok(top.admin.put(HEAT), 202)
+    return top.services.store.read(HeatRow.get).id
+
+
+def test_heat_is_disabled_until_an_administrator_installs_it(top):
+    assert ok(top.admin.get("/nova0/v1/addons"))["addons"][0]["status"] == "disabled"
+    assert "orchestration" not in str(ok(top.demo.get("/identity/v3/auth/catalog")))
+    assert "addon enable heat" in str(ok(top.demo.get(f"/nova0/heat/v1/{top.demo.project_id}/stacks"), 404))
+    assert "is not installed" in str(ok(top.admin.put(HEAT), 409))
+    ok(top.demo.put(HEAT), 403)
+    ok(top.demo.delete(HEAT), 403)
+
+
+@pytest.mark.parametrize(("kind", "body"), [("service", {"type": "orchestration"}), ("domain", {"name": "heat"})])
+def test_the_entries_of_another_heat_are_neither_taken_over_nor_deleted(top, installed, kind, body):
+    id = ok(top.admin.post(f"/identity/v3/{kind}s", {kind: body | {"enabled": False}}))[kind]["id"]
+    assert kind in str(ok(top.admin.put(HEAT), 409))
+    ok(top.admin.delete(HEAT))
+    ok(top.admin.delete(f"/identity/v3/{kind}s/{id}"), 204)
+
+
+def test_managers_can_grant_the_stack_role_only_in_the_stack_domain(top, installed):
+    enable(top)
+    role, admin = top.services.store.read(lambda: (RoleRow.known("id", accounts.ROLE_ID), RoleRow.get(name="admin")))
+    assert access.is_manager_grantable(role, access.STACK_DOMAIN_ID) and not access.is_manager_grantable(
+        role, "default"
+    )
+    assert not access.is_manager_grantable(admin, access.STACK_DOMAIN_ID)
+
+
+def test_checkpoints_are_encrypted_and_a_disabled_heat_cannot_write_one(top, installed):
+    services, first = top.services, enable(top)
+    checkpoints.save(services, first, Checkpoint(3, {0: "plain text", 1: "b", 2: "c"}, {}))
+    checkpoints.save(services, enable(top), Checkpoint(2, {1: "new"}, {}))
+    assert list(checkpoints.blocks(services)) == ["plain text", "new"]
+    assert "plain text" not in services.store.read(lambda: BlockRow.known("number", 0)).data
+    ok(top.admin.delete(HEAT))
+    enable(top)
+    with pytest.raises(Stopped):
+        checkpoints.save(services, first, Checkpoint(1, {0: "late"}, {}))
+    assert list(checkpoints.blocks(services)) == []
+
+
+@pytest.mark.parametrize("wrong", [{"count": MAX_BLOCKS + 1}, {"blocks": {-1: ""}}, {"stacks": {"a" * 32: "%"}}])
+def test_an_invalid_report_of_the_sandbox_is_refused(wrong):
+    report, checkpoint = {"is_ready": True, "projects": []}, {"count": 0, "blocks": {}, "stacks": {}}
+    assert msgspec.convert(report | {"checkpoint": checkpoint}, Report)
+    with pytest.raises(msgspec.ValidationError):
+        msgspec.convert(report | {"checkpoint": checkpoint | wrong}, Report)
+
+
+def test_a_failed_download_names_its_cause_and_leaves_nothing(tmp_path, monkeypatch):
+    monkeypatch.setenv("PIP_NO_INDEX", "1")
+    with pytest.raises(installation.InstallationFailed, match=r"No matching distribution.*package index"):
+        installation.install(tmp_path)
+    assert not installation.directory(tmp_path).exists()

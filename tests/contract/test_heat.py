@@ -1,0 +1,172 @@
+"""The real Heat obeys projects, roles and purges, stays in its sandbox, and can be removed."""
+
+import json
+import os
+import re
+import signal
+import subprocess
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+import requests
+
+from nova0.controller.heat import installation, sandbox
+from nova0.controller.identity.access import STACK_DOMAIN_ID
+from tests import heat
+from tests.contract.lab import IDENTITY, Refused, moved_away, refusal, running
+from tests.contract.test_health import metric
+from tests.heat import Stack, root, template
+from tests.ports import free_port
+from tests.waiting import wait_until
+
+pytestmark = [pytest.mark.root, pytest.mark.full]
+SMALL = template(
+    {"secret": "secret.value"},
+    net=("Neutron::Net", {}),
+    secret=("Heat::RandomString", {}),
+    handle=("Heat::WaitConditionHandle", {}),
+    config=("Heat::SoftwareConfig", {"config": "private-text"}),
+    group=(
+        "Heat::ResourceGroup",
+        {"count": 2, "resource_def": {"type": "OS::Cinder::Volume", "properties": {"size": 1}}},
+    ),
+)
+WAITING = template(
+    {"data": "wait.data"},
+    handle=("Heat::WaitConditionHandle", {}),
+    wait=("Heat::WaitCondition", {"handle": {"get_resource": "handle"}, "timeout": 900}),
+)
+
+
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory):
+    options = {"NOVA0_API__API_WORKERS": "1", "NOVA0_API__OWN_PORTS": f"network:{free_port()}"}
+    with running(tmp_path_factory.mktemp("heat"), **options) as made:
+        made.before = identity(made)
+        heat.install(made.controller.state, copy=True)
+        made.controller.run("addon", "enable", "heat")
+        yield made
+
+
+def identity(lab):
+    kinds = ("domains", "roles", "services", "endpoints", "OS-TRUST/trusts")
+    return {kind: lab.admin.call("GET", f"{IDENTITY}/{kind}") for kind in kinds}
+
+
+def accounts(lab):
+    rows = [lab.sql(f'SELECT id FROM "{table}" WHERE domain_id = ?', STACK_DOMAIN_ID) for table in ("user", "project")]
+    return {*rows[0], *rows[1], *lab.sql("SELECT id FROM trust")}
+
+
+def wait_for(lab, status):
+    def shown():
+        with suppress(Refused, requests.ConnectionError):
+            return lab.admin.call("GET", "/nova0/v1/addons")["addons"][0]
+
+    wait_until(lambda: (shown() or {}).get("status") == status, shown, 240, 0.1)
+
+
+def process(lab):
+    """Return the directory in /proc of this cloud's Heat, or None."""
+    for pid in subprocess.run(["pgrep", "-u", str(sandbox.UID)], capture_output=True, text=True).stdout.split():
+        with suppress(OSError):
+            if Path(f"/proc/{pid}/root/addon/cloud.sock").samefile(lab.controller.state / sandbox.CLOUD_SOCKET):
+                return Path(f"/proc/{pid}")
+
+
+def is_in_database(lab, text):
+    return text.encode() in (process(lab) / "root/scratch/heat.sqlite").read_bytes()
+
+
+def waiting(tenant, name="waiting"):
+    stack = Stack(tenant, WAITING, name)
+    wait_until(lambda: "PROGRESS" in tenant.call("GET", f"{stack.path}/resources/wait")["resource"]["resource_status"])
+    return stack
+
+
+def test_a_stack_obeys_projects_and_roles_and_leaves_nothing(lab):
+    owner, stranger, before = lab.tenant(), lab.tenant(), accounts(lab)
+    stack, reader = Stack(owner, SMALL).wait(), lab.tenant("reader", of=owner)
+    [entry] = (one for one in owner.call("GET", f"{IDENTITY}/auth/catalog")["catalog"] if one["name"] == "heat")
+    assert {one["url"] for one in entry["endpoints"]} == {lab.url + root(owner)}
+    assert reader.call("GET", f"{root(owner)}/stacks/lab")["stack"]["links"][0]["href"] == lab.url + stack.path
+    assert refusal(reader.call, "DELETE", stack.path).status == refusal(Stack, reader, SMALL, "other").status == 403
+    for method in ("GET", "DELETE"):
+        assert refusal(stranger.call, method, stack.path).status == 403
+        assert refusal(stranger.call, method, f"{root(stranger)}/stacks/lab/{stack.id}").status == 404
+    assert {"stacks": 1, "volumes": 2, "networks": 1}.items() <= lab.inventory(owner).items()
+    assert "1 stacks" in str(refusal(lab.admin.call, "DELETE", f"{IDENTITY}/projects/{owner.project_id}"))
+    stack.delete()
+    assert accounts(lab) == before
+    lab.admin.call("DELETE", f"{IDENTITY}/projects/{owner.project_id}")
+    wait_until(lambda: not is_in_database(lab, owner.project_id), "the history of the deleted project is erased")
+
+
+def test_a_signal_completes_a_wait_condition_and_its_token_can_do_nothing_else(lab):
+    stack = waiting(lab.tenant())
+    command = stack.call("GET", f"{stack.path}/resources/handle")["resource"]["attributes"]["curl_cli"]
+    headers = {"X-Auth-Token": re.search("X-Auth-Token: ([^']+)", command)[1]}
+    for path in ("/v2.1/servers", f"{IDENTITY}/users", stack.path):
+        assert requests.get(lab.url + path, headers=headers, timeout=60).status_code == 403
+    assert requests.post(command.split()[-1], json={"data": "ready"}, headers=headers, timeout=60).ok
+    assert json.loads(stack.wait().outputs()["data"]) == {"1": "ready"}
+    stack.delete()
+
+
+def test_heat_has_no_network_privileges_or_files_of_the_cloud(lab):
+    inside = process(lab)
+    assert re.findall(r"(\w+):", (inside / "net/dev").read_text()) == ["lo"]
+    assert "CapPrm:\t0000000000000000" in (status := (inside / "status").read_text()) and "NoNewPrivs:\t1" in status
+    assert (
+        not Path(f"{inside}/root{lab.controller.state}").exists() and b"NOVA0" not in (inside / "environ").read_bytes()
+    )
+    body = {"stack_name": "remote", "template_url": f"{lab.url}/"}
+    assert "does not download" in str(refusal(lab.admin.call, "POST", f"{root(lab.admin)}/stacks", body))
+
+
+def test_an_application_credential_is_refused_by_name(lab):
+    tenant = lab.tenant()
+    path, key = f"{IDENTITY}/users/{tenant.user_id}/application_credentials", "application_credential"
+    made = tenant.call("POST", path, {key: {"name": "tool"}})[key]
+    auth = {"identity": {"methods": [key], key: {"id": made["id"], "secret": made["secret"]}}}
+    tenant.token = tenant.request("POST", f"{IDENTITY}/auth/tokens", {"auth": auth}).headers["X-Subject-Token"]
+    assert tenant.call("GET", f"{root(tenant)}/stacks") == {"stacks": []}
+    assert "An application credential cannot" in str(refusal(Stack, tenant, SMALL))
+
+
+def test_a_reset_erases_complete_and_unfinished_stacks_of_one_project(lab):
+    other = Stack(lab.tenant(), template()).wait()
+    tenant, before = lab.tenant(), accounts(lab)
+    Stack(tenant, SMALL).wait()
+    waiting(tenant)
+    lab.finish(lab.begin("reset", tenant))
+    assert tenant.call("GET", f"{root(tenant)}/stacks?show_nested=true") == {"stacks": []}
+    assert tenant.call("GET", f"{root(tenant)}/software_configs") == {"software_configs": []}
+    assert accounts(lab) == before and lab.inventory(tenant)["volumes"] == 0
+    other.delete()
+
+
+def test_a_failure_is_reported_and_neither_blocks_a_purge_nor_leaves_a_stack_in_progress(lab):
+    purged, stack = lab.tenant(), waiting(lab.tenant())
+    Stack(purged, SMALL).wait()
+    with moved_away(installation.directory(lab.controller.state)):
+        os.kill(int(process(lab).name), signal.SIGKILL)
+        wait_until(lambda: "nova0 addon enable heat" in lab.controller.run("doctor", "--fake", code=None).stdout)
+        assert metric(lab, "heat") == 1 and refusal(stack.show).status == 503
+        lab.finish(lab.begin("purge", purged))
+    wait_for(lab, "running")
+    assert metric(lab, "heat") == 0 and not is_in_database(lab, purged.project_id)
+    assert "was restarted" in stack.wait("CREATE_FAILED").show()["stack_status_reason"]
+    stack.update(template()).delete()
+
+
+def test_disabling_refuses_to_lose_stacks_and_then_removes_everything(lab):
+    tenant, run, inside = lab.tenant(), lab.controller.run, process(lab)
+    stack = Stack(tenant, SMALL).wait()
+    assert "--abandon-stacks" in run("addon", "disable", "heat", code=1).stderr and stack.outputs()
+    assert "abandoned 1 stack" in run("addon", "disable", "heat", "--abandon-stacks").stdout
+    wait_until(lambda: not inside.exists() and not list(lab.controller.state.glob("run/heat*.sock")))
+    assert identity(lab) == lab.before and not accounts(lab) and not lab.sql("SELECT 1 FROM heat_block")
+    assert not installation.directory(lab.controller.state).exists() and lab.inventory(tenant)["volumes"] == 2
+    assert refusal(stack.show).status == 404
