@@ -38,6 +38,11 @@ def designate() -> Path:
     )
 
 
+def heat() -> Path:
+    """Return the programs of the environment that has Heat's Tempest plugin and client."""
+    return from_pypi("heat", SDK, OSC, TEMPEST, "heat-tempest-plugin==3.0.0", "python-heatclient==5.3.0")
+
+
 def octavia() -> Path:
     """Return the programs of the environment that has the Tempest plugins and clients of Octavia and Barbican."""
     return from_pypi("octavia", *OCTAVIA)

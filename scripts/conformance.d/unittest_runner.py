@@ -1,4 +1,5 @@
 """Run by a client's own Python: `list PACKAGE` prints the ids of its tests, `run ID...` a line for the outcome of each.
+`suite MODULE` runs a whole module, whose own suite classes provide fixtures.
 
 The tests are as their authors wrote them. Only the programs that they call start differently: each is imported once and
 forked for every command, for nine tenths of a command are its imports.
@@ -113,6 +114,10 @@ def main(verb, *names):
                 print(*(f"test: {test.id()}" for test in tests_of(module) if test.id().startswith(module)), sep="\n")
         return
     signal.signal(signal.SIGALRM, too_long)
+    if verb == "suite":
+        suite = unittest.defaultTestLoader.loadTestsFromName(names[0])
+        suite.run(Result([test.id() for test in flat(suite)]))
+        return
     modules = dict.fromkeys(name.rsplit(".", 2)[0] for name in names)
     chosen = {test.id(): test for module in modules for test in tests_of(module) if test.id() in names}
     subprocess.Popen = Forked

@@ -31,7 +31,17 @@ def run(cloud: TwoHosts, programs: Path, tests: list[str], processes: int = 1, *
 
     pool = ThreadPoolExecutor(processes)
     output = "".join(pool.map(share, range(processes)))
-    return not_run(tests) | {test: (outcome, why) for test, outcome, why in map(json.loads, _OUTCOME.findall(output))}
+    return not_run(tests) | _outcomes(output)
+
+
+def run_suite(cloud: TwoHosts, programs: Path, module: str, **variables: str) -> Outcomes:
+    """Run all tests of a module in the suite that its `load_tests` builds."""
+    output = cloud.run(programs / "python", RUNNER, "suite", module, environment=_environment(programs, variables))
+    return not_run(found_in(cloud, programs, module, **variables)) | _outcomes(output)
+
+
+def _outcomes(output: str) -> Outcomes:
+    return {test: (outcome, why) for test, outcome, why in map(json.loads, _OUTCOME.findall(output))}
 
 
 def journey(cloud: TwoHosts, programs: Path, name: str, **variables: str) -> Outcomes:
