@@ -66,6 +66,7 @@ nav:
       - how-to/dns-records.md
       - how-to/secrets.md
       - how-to/kubernetes.md
+      - how-to/heat.md
       - how-to/encrypt-tunnels.md
       - how-to/roles.md
       - how-to/single-sign-on.md
