@@ -125,6 +125,21 @@ def test_heat_has_no_network_privileges_or_files_of_the_cloud(lab):
     assert "does not download" in str(refusal(lab.admin.call, "POST", f"{root(lab.admin)}/stacks", body))
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        "a0: &a0 x\n" + "".join(f"a{n + 1}: &a{n + 1} [{f'*a{n}, ' * 10}]\n" for n in range(9)),
+        "a: &a [*a]",
+        "a: " + "[" * 100_000,
+    ],
+    ids=["aliases", "cycle", "depth"],
+)
+def test_a_yaml_document_past_the_limits_is_refused(lab, text):
+    for body in ({"template": text}, {"template": template(), "environment": text}):
+        error = refusal(lab.admin.call, "POST", f"{root(lab.admin)}/stacks", body | {"stack_name": "large"})
+        assert error.status == 400 and "exceeds the limit" in str(error)
+
+
 def test_an_application_credential_is_refused_by_name(lab):
     tenant = lab.tenant()
     path, key = f"{IDENTITY}/users/{tenant.user_id}/application_credentials", "application_credential"

@@ -14,7 +14,7 @@ import traceback
 from collections.abc import Callable
 from typing import Any
 
-from . import cleanup, database, transport
+from . import cleanup, database, templates, transport
 
 REPORT_INTERVAL_S, CLEANUP_INTERVAL_S = 0.5, 3600.0
 THREAD_STACK_BYTES = 4 << 20
@@ -75,6 +75,7 @@ def _load_api(settings: dict[str, Any]) -> Any:
     logging.disable(logging.INFO)  # At that level, Heat logs the data of signals and other values of its users.
     logging.getLogger("heat.engine.environment").setLevel(logging.ERROR)  # It lists all retired resource types.
     transport.redirect_clients(settings["paths"])
+    templates.restrict()
     return wsgi.init_application()
 
 

@@ -39,18 +39,9 @@ class _Adapter(requests.adapters.HTTPAdapter):
 
 
 def redirect_clients(paths: dict[str, str]) -> None:
-    """Send the requests of all OpenStack clients to the controller, and refuse the download of templates."""
-    from heat.common import urlfetch
-
-    adapter, fetch = _Adapter(paths), urlfetch.get
-
-    def get(url: str, *args: Any, **kwargs: Any) -> Any:
-        if not url.startswith("file:"):  # Heat allows this scheme only for its own templates.
-            raise urlfetch.URLFetchError("This cloud does not download templates. Send the file with the request.")
-        return fetch(url, *args, **kwargs)
-
+    """Send the requests of all OpenStack clients to the controller."""
+    adapter = _Adapter(paths)
     requests.Session.get_adapter = lambda self, url: adapter  # type: ignore[method-assign]
-    urlfetch.get = get
 
 
 class _Handler(WSGIRequestHandler):
