@@ -6,10 +6,13 @@ import re
 import signal
 import subprocess
 from contextlib import suppress
+from importlib.metadata import distributions
 from pathlib import Path
 
 import pytest
 import requests
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
 
 from nova0.controller.heat import installation, sandbox
 from nova0.controller.identity.access import STACK_DOMAIN_ID
@@ -185,3 +188,16 @@ def test_disabling_refuses_to_lose_stacks_and_then_removes_everything(lab):
     assert identity(lab) == lab.before and not accounts(lab) and not lab.sql("SELECT 1 FROM heat_block")
     assert not installation.directory(lab.controller.state).exists() and lab.inventory(tenant)["volumes"] == 2
     assert refusal(stack.show).status == 404
+
+
+@pytest.mark.parametrize("python", ["3.11", "3.12", "3.13", "3.14"])
+def test_the_pins_include_the_dependencies_for_each_python(tmp_path, python):
+    def names(lines):
+        environment = {"extra": "", "python_version": python, "python_full_version": f"{python}.0"}
+        needed = (one for one in map(Requirement, lines) if not one.marker or one.marker.evaluate(environment))
+        return {canonicalize_name(one.name) for one in needed}
+
+    heat.install(tmp_path)
+    installed = distributions(path=list(map(str, installation.directory(tmp_path).glob("lib/*/site-packages"))))
+    pinned = names(line for line in installation.REQUIREMENTS.read_text().splitlines() if not line.startswith("#"))
+    assert names(line for one in installed for line in one.requires or []) - pinned == {"os-ken"}
