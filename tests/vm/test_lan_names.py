@@ -120,12 +120,13 @@ def test_a_server_and_a_load_balancer_answer_on_the_lan(lab, switch, tmp_path):
     with avahi(lab.hosts["lab2"], "web", tmp_path):
         web = json.loads(nova0("expose web --lan --json"))
     assert web["lan_name"] == "web-2.local" and resolve(switch, "web-2.local") == web["lan_address"]
-    with avahi(switch, "web-2", tmp_path) as name:
-        assert name == "web-2"
-        wait_until(lambda: "web-3.local" in nova0("show web"))
     shop = json.loads(nova0("balancer create shop --port 80 web --lan --json"))
     wait_until(lambda: "shop.local" in nova0("balancer show shop"))
     assert resolve(switch, "shop.local") == shop["lan_address"]
+    # The probes for shop have outlasted the announcements of web-2, to which Avahi would have yielded.
+    with avahi(switch, "web-2", tmp_path) as name:
+        assert name == "web-2"
+        wait_until(lambda: "web-3.local" in nova0("show web"))
     nova0("migrate web")
 
     nova0("down")
