@@ -17,7 +17,7 @@ HOME = b"@HOME@"
 TOLD = "told.json"
 MOST_BYTES = 100_000
 # logs; SQLite's index of its journal, which it makes anew; what ties a state folder to the machine it was made on
-LEFT_OUT = ("/log/", "-shm", "/mesh/machine")
+LEFT_OUT = ("/log/", "-shm", "/mesh/machine", "/addons")
 
 
 def archives() -> list[Path]:

@@ -22,7 +22,7 @@ from typing import Any
 
 from nova0.controller.db.base_table import declared
 from tests.aws.clouds import Account
-from tests.upgrade import fixture
+from tests.upgrade import fixture, optional_services
 from tests.upgrade.cloud import MACHINES, Api, Cloud
 from tests.waiting import wait_until
 
@@ -83,6 +83,7 @@ def use(cloud: Cloud) -> dict[str, Any]:
     placement(admin, demo)
     volumes(admin, demo)
     told["aws"] = aws(cloud, demo)
+    told["optional"] = optional_services.store(cloud, told["aws"])
     told["api"] = cloud.told()
 
     past = cloud.boot(demo, "past")
@@ -112,6 +113,7 @@ def use(cloud: Cloud) -> dict[str, Any]:
         "INSERT INTO debt (host, topic, method, subject, arguments, created_at) "
         "SELECT '', 'volume', 'set_exports', volume_id, '[]', 1.5 FROM volume_export",
     )
+    in_store(cloud, "INSERT INTO lan_name VALUES ('gone', 'old', 'old', '[]', '[]', TRUE)")
     if empty := empty_tables(cloud):
         raise SystemExit(f"these tables have no row, so no test would migrate one: {', '.join(empty)}")
     return {**told, "coming": coming, "going": going}
