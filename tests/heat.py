@@ -64,3 +64,4 @@ class Stack:
     def delete(self):
         self.call("DELETE", self.path)
         self.wait("DELETE_COMPLETE")
+        wait_until(lambda: self.show()["deletion_time"], "Heat has also deleted the stack's accounts")

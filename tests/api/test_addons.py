@@ -80,6 +80,7 @@ def test_an_invalid_report_of_the_sandbox_is_refused(wrong):
 
 
 def test_a_failed_download_names_its_cause_and_leaves_nothing(tmp_path, monkeypatch):
+    monkeypatch.setattr(installation, "_missing_sandbox", lambda: "")
     monkeypatch.setenv("PIP_NO_INDEX", "1")
     with pytest.raises(installation.InstallationFailed, match=r"No matching distribution.*package index"):
         installation.install(tmp_path)
