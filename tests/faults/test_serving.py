@@ -50,7 +50,7 @@ def log_of(cloud):
 def test_an_api_has_its_own_port_behind_the_operators_filters_and_a_process_reports(tmp_path, workers):
     (tmp_path / "mine.py").write_text(FILTERS)
     port = free_port()
-    options = {"own_ports": f"image:{port},dns", "wsgi_filters": "mine:a,mine:b", "api_workers": workers}
+    options = {"own_ports": f"image:{port},unheard-of", "wsgi_filters": "mine:a,mine:b", "api_workers": workers}
     with started(tmp_path, **options) as cloud:
         session, own = cloud.start().session, f"http://127.0.0.1:{port}"
         catalog = session.get(f"{cloud.url}/identity/v3/auth/catalog", headers={"Host": "evil.example"}).json()[
@@ -62,7 +62,7 @@ def test_an_api_has_its_own_port_behind_the_operators_filters_and_a_process_repo
         shown = session.get(f"{own}/v2/images/{cloud.image}")
         assert (shown.json()["name"], shown.headers["X-b"]) == ("blank", "ab")
         assert session.get(f"{own}/v2.1/servers").status_code == session.get(f"{own}/identity/v3").status_code == 404
-        assert "own_ports: ignoring unknown API 'dns'" in log_of(cloud)
+        assert "own_ports: ignoring unknown API 'unheard-of'" in log_of(cloud)
         request = shown.headers["X-Openstack-Request-Id"]
         wait_until(
             lambda: re.search(rf"\[{request} {cloud.project} \w+ ", log_of(cloud)), "its line names user and project"

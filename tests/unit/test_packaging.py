@@ -46,14 +46,17 @@ def declared(*extras: str) -> set[str]:
 
 @pytest.mark.covers("S022")
 def test_what_is_imported_is_declared_and_what_is_declared_is_imported():
-    imported = set()
+    own, of_heat, heat = set(), set(), REPO / "nova0/controller/heat"
     for path in [*REPO.glob("nova0/**/*.py"), *REPO.glob("agents/*.py")]:
+        imported = of_heat if path.parent == heat / "runner" else own  # The runner uses Heat's environment.
         for node in ast.walk(ast.parse(path.read_text())):
             if isinstance(node, ast.Import):
                 imported |= {alias.name.partition(".")[0] for alias in node.names}
             elif isinstance(node, ast.ImportFrom) and node.module and not node.level:
                 imported.add(node.module.partition(".")[0])
-    foreign = imported - set(sys.stdlib_module_names) - {"nova0"}
+    pins = re.findall(r"^(?:openstack-)?(\S+)==", (heat / "requirements.txt").read_text().lower(), re.MULTILINE)
+    assert of_heat - set(sys.stdlib_module_names) <= {MODULE_OF.get(name, name.replace(".", "_")) for name in pins}
+    foreign = own - set(sys.stdlib_module_names) - {"nova0"}
     with_others = {"greenlet", "libvirt_qemu", "botocore", "urllib3"}  # come with gevent, libvirt-python and boto3
     with_others |= {"keystoneauth1"}  # comes with openstacksdk
     with_others |= {"josepy"}  # comes with acme

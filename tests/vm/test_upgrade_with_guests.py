@@ -104,7 +104,7 @@ def upgrade_with_guests(lab: ReleasedLab, release: Release, backup_dir: Path) ->
     token = lab.nova0("lab1", "token").split()[-1]
     lab.nova0("lab2", "join", token if release is PREVIEW else "-", "--daemon", "--host", "lab2", said=token)
     wait_until(lambda: len(lab.versions()) == 3, "all nodes are up", interval_s=0.5)
-    assert set(lab.versions().values()) == {"0.1.0"}
+    assert set(lab.versions().values()) == {release.version}
     for name in ("first", "second"):
         lab.nova0("lab1", "launch", "tiny", name)
     servers = lab.servers()
