@@ -77,7 +77,7 @@ def settings(services: Services, password: str, key: str) -> dict[str, Any]:
             "www_authenticate_uri": identity,
             "region_name": services.region,
             "service_type": "orchestration",
-            "token_cache_time": -1,  # A revoked role must have no effect on the next request.
+            "token_cache_time": -1,  # Without a cache, a revocation applies to the next request.
         },
     }
     paths = {url: f"/{api}" for api, url in services.own_urls.items()} | {services.public_url.rstrip("/"): ""}

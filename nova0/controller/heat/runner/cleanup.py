@@ -10,6 +10,7 @@ from .database import connect
 KEEP_DELETED_HOURS, BATCH_SIZE = 24, 20
 _PURGED_COLUMNS = "id, raw_template_id, prev_raw_template_id, user_creds_id"
 _IN = "IN (SELECT value FROM json_each(:{}))".format
+# A deletion time in 1970 marks the stacks to erase at once. The column nova_instance has a resource's physical ID.
 _ERASE = (
     f"""WITH RECURSIVE tree (id) AS (
         SELECT id FROM stack WHERE id {_IN("stacks")} OR tenant {_IN("projects")}
