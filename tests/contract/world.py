@@ -53,6 +53,7 @@ class World:
             new.aws.s3.create_bucket(Bucket=new.project)
             self.tenants[new.project_id] = new
             self.record({(new.project_id, "project", new.project_id): True})
+            self.put_object(new, "first", new.project.encode())  # The random calls may leave a bucket empty.
         return self.live_tenants()[number % PROJECTS]
 
     def ids(self, tenant, kind):
@@ -244,7 +245,7 @@ class World:
         }
         guests = json.loads((self.lab.host.state / "fake-guests.json").read_text()) if shown["servers"] else {}
         assert attached == {(id, volume) for id in shown["servers"] for volume in guests[id]["volumes"].values()}
-        objects = example("buckets").read(tenant, tenant.project)
+        objects = self.objects(tenant)
         self.verify_usage(tenant, shown, objects)
         found = {(project, "objects", key): data for key, data in objects.items()} | {
             (project, "project", project): True
@@ -256,6 +257,13 @@ class World:
             for id, one in shown[kind].items()
             if one[name]
         }
+
+    def objects(self, tenant):
+        """Read a project's objects. Its bucket has no versioning, so each object is also listed as the null version."""
+        listed = example("buckets").read(tenant, tenant.project)
+        objects = {key: data for key, data in listed.items() if not key.endswith(" null")}
+        assert listed == objects | {f"{key} null": data for key, data in objects.items()}
+        return objects
 
     def verify_usage(self, tenant, shown, objects):
         project, inventory = tenant.project_id, self.lab.inventory(tenant)
