@@ -14,7 +14,7 @@ from types import ModuleType
 from nova0 import __version__, deprecation
 from nova0.cli import commands, grammar, terminal
 from nova0.cli.failure import Failure, NoCloud
-from nova0.cli.parser import ABOUT, COMPLETION, Parser
+from nova0.cli.parser import ABOUT, COMPLETION, GROUPS, Parser
 
 EXIT_FAILED, EXIT_USAGE, EXIT_INTERRUPTED = 1, 2, 130
 COMPLETE = "--complete"  # what the shells' completion asks by: the words so far, the last one begun
@@ -69,6 +69,15 @@ def build_parser(found: dict[tuple[str, ...], ModuleType] | None = None) -> Pars
     return parser
 
 
+def _overview_parser() -> Parser:
+    """Return a parser for the overview and the version. It loads only the commands that no group describes."""
+    verbs = {words[0] for words in grammar.spellings(names(), synonyms=False)}
+    ungrouped = verbs.difference(" ".join(GROUPS.values()).split())
+    parser = build_parser({words: module for verb in ungrouped for words, module in discover(verb).items()})
+    parser.verbs = {**dict.fromkeys(verbs, ""), **(parser.verbs or {})}
+    return parser
+
+
 def _add(under: argparse._SubParsersAction[Parser], name: str, synonyms: list[str], module: ModuleType) -> Parser:
     text = (module.__doc__ or "").strip()
     parser = under.add_parser(
@@ -118,8 +127,11 @@ def _main(argv: list[str] | None) -> int:
         terminal.complain(str(error))
         return EXIT_USAGE
     words = _without_deprecated(words, verbs)
-    verb = _verb(words)
-    parser = build_parser(discover(verb if verb in verbs else None))
+    if words in ([], ["-h"], ["--help"], ["--version"]):
+        parser = _overview_parser()
+    else:
+        verb = _verb(words)
+        parser = build_parser(discover(verb if verb in verbs else None))
     try:
         args = parser.parse_args(words)
     except SystemExit as ending:  # argparse has printed what it had to say

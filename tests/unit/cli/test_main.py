@@ -36,6 +36,16 @@ def test_help_takes_less_than_200_ms():
     assert min(took) < 0.2, took  # of processor: nothing in it waits, and other tests run beside it
 
 
+@pytest.mark.parametrize("ungrouped", [[], ["console", "screenshot", "vnc"]])
+def test_the_overview_loads_only_the_commands_that_it_describes(ungrouped, monkeypatch, capsys):
+    if ungrouped:
+        monkeypatch.delitem(GROUPS, "Consoles")
+    complete, discover, loaded = main.build_parser().format_help(), main.discover, []
+    monkeypatch.setattr(main, "discover", lambda verb=None: loaded.append(verb) or discover(verb))
+    assert main.main(["--help"]) == 0
+    assert (capsys.readouterr().out, sorted(loaded)) == (complete, ungrouped)
+
+
 def test_reading_every_command_loads_nothing_heavy():
     script = "import sys; from nova0.cli.main import discover; discover(); print(' '.join(sys.modules))"
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, timeout=60)
