@@ -173,7 +173,7 @@ class LocalBus(Bus):
         """Those that answer to it now."""
         if self.status is not Status.UP:
             raise Unreachable(f"{self.node}: not started")
-        there = [bus for bus in self.net.buses.values() if topic in bus.dispatcher.agents and host in (None, bus.host)]
+        there = [bus for bus in self.net.buses.values() if host in (None, bus.host) and topic in bus.dispatcher.agents]
         return [bus for bus in there if bus.status is Status.UP]
 
     def _caller(self, stub: Stub, there: LocalBus) -> Caller:
