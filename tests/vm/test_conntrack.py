@@ -1,9 +1,11 @@
 """Conntrack entries can be moved with a port, and a neighbour can neither forge nor exhaust them."""
 
 import pytest
+from msgspec.structs import replace
 
 from nova0.config import CONF
 from nova0.objects.errors import NetworkError
+from nova0.objects.network.connections import TrackedConnection
 from nova0.objects.network.topology import AddressPair, Rule
 from tests.vm.networks import PING, PING6
 from tests.vm.talk import Connection, serves
@@ -53,6 +55,21 @@ def test_a_connection_on_which_the_guest_only_waits_continues_with_its_moved_ent
             driver.add_connections(guest.port, connections)
     sender.communicate("\n")
     assert int(receiver.communicate()[0]) == 8 << 20
+
+
+@pytest.mark.parametrize(
+    ("family", "shared", "peer"), [("ipv4", "10.91.0.99", "192.0.2.1"), ("ipv6", "fd00:91::99", "2001:db8::1")]
+)
+def test_a_moved_entry_replaces_a_reversed_one_unless_its_address_is_shared(cloud, family, shared, peer):
+    network, host = cloud.network(91, six="slaac"), cloud.hosts[0]
+    port, driver = boot(cloud, network, host, 5).port, cloud.network_drivers[host]
+    port, fixed = replace(port, pairs=(AddressPair(mac=port.mac, address=shared),)), getattr(port, family)[0]
+    ends = [(protocol, address) for protocol in ("tcp", "udp") for address in (fixed, shared)]
+    with host.inside():
+        driver.add_connections(port, [TrackedConnection(kind, peer, ip, 80, 4000, 600) for kind, ip in ends])
+        driver.add_connections(port, [TrackedConnection(kind, ip, peer, 4000, 80, 600) for kind, ip in ends])
+        found = [(one.source, one.destination) for one in driver.connections(port)]
+    assert sorted(one for one in found if peer in one) == sorted([(fixed, peer), (peer, shared)] * 2)
 
 
 @pytest.mark.parametrize(

@@ -199,6 +199,21 @@ def test_connections_through_the_router_and_a_floating_address_outlive_live_migr
     assert real.holders(real.floating) == [db_host]
 
 
+def test_an_outbound_connection_survives_a_migration_to_the_routers_active_host(real):
+    """Before the migration, the router's active host bridges only replies, so its conntrack entry is reversed."""
+    [active] = wait_until(lambda: real.holders(real.external), "the router has an active host", interval_s=0.2)
+    [(home,)] = real.sql(f"SELECT host FROM instance WHERE uuid = '{real.servers['db']}'")
+    other = home if home != active else min(real.lab.hosts.keys() - {active})
+    if home == active:
+        real.do(real.servers["db"], "os-migrateLive", LIVE | {"host": other})
+    pulse = Pulse(real.world, 5002)
+    real.beside("db", f"nc {WORLD} 5002 -e cat")
+    assert pulse.look()[1] == real.external
+    for target in (active, other):
+        real.do(real.servers["db"], "os-migrateLive", LIVE | {"host": target})
+        assert pulse.look()[1] == pulse.look()[1] == real.external
+
+
 @also_timed
 def test_the_death_of_a_host_moves_what_it_announced_without_the_controller(real, timed):
     real.expose_web()
