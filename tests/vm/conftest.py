@@ -23,9 +23,10 @@ KEPT = Path(tempfile.gettempdir()) / "nova0-tests"  # outlives a run: the image 
 
 @pytest.fixture(scope="session")
 def capability_cache() -> Path:
-    """One for each state of QEMU's programs and modules: libvirt drops what it has of another."""
+    """Return the capability cache for the installed QEMU and libvirt. libvirt discards a cache when either changes."""
     KEPT.mkdir(exist_ok=True)
-    installed = [*Path("/usr/bin").glob("qemu-system-*"), *Path("/usr/lib").glob("*/qemu")]
+    patterns = ("bin/qemu-system-*", "lib/*/qemu", "sbin/libvirtd", "lib/*/libvirt/*/*.so")
+    installed = [one for pattern in patterns for one in Path("/usr").glob(pattern)]
     return KEPT / f"libvirt-cache-without-kvm-{max((int(one.stat().st_ctime) for one in installed), default=0)}"
 
 
