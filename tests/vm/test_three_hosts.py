@@ -31,9 +31,7 @@ SERVERS = [f"s{n}" for n in range(1, 7)]
 def started(pid: int) -> float:
     """Wall clock of a process's start, from its ticks since the machine's."""
     ticks = int(Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2].split()[19])
-    boot = next(
-        int(line.split()[1]) for line in Path("/proc/stat").read_text().splitlines() if line.startswith("btime")
-    )
+    boot = time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)  # /proc/stat has only whole seconds.
     return boot + ticks / os.sysconf("SC_CLK_TCK")
 
 
