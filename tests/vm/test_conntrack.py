@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from nova0.config import CONF
+from nova0.host.network.firewall import conntrack
 from nova0.objects.errors import NetworkError
 from nova0.objects.network.connections import TrackedConnection
 from nova0.objects.network.topology import AddressPair, Rule
@@ -70,6 +71,33 @@ def test_a_moved_entry_replaces_a_reversed_one_unless_its_address_is_shared(clou
         driver.add_connections(port, [TrackedConnection(kind, ip, peer, 4000, 80, 600) for kind, ip in ends])
         found = [(one.source, one.destination) for one in driver.connections(port)]
     assert sorted(one for one in found if peer in one) == sorted([(fixed, peer), (peer, shared)] * 2)
+
+
+@pytest.mark.parametrize("gives_up", [False, True])
+def test_a_replacement_is_repeated_when_a_packet_recreates_the_entry(cloud, monkeypatch, caplog, gives_up):
+    network, host, peer = cloud.network(91, six="slaac"), cloud.hosts[0], "192.0.2.2"
+    port, driver = boot(cloud, network, host, 5).port, cloud.network_drivers[host]
+    inbound = TrackedConnection("tcp", peer, port.ip, 80, 4000, 600)
+    send, creations = conntrack._send, []
+
+    def record(netlink, creation):
+        creations.extend([creation] * (conntrack.MAX_REPLACEMENTS - (0 if gives_up else 1)))
+        return send(netlink, creation)
+
+    def recreate_after_deletion(netlink, *requests):
+        if len(requests) == 2 and creations:
+            requests = requests[0], creations.pop(), requests[1]
+        return send(netlink, *requests)
+
+    with host.inside():
+        host.run("conntrack", "-F")
+        monkeypatch.setattr(conntrack, "_send", record)
+        driver.add_connections(port, [inbound])
+        monkeypatch.setattr(conntrack, "_send", recreate_after_deletion)
+        driver.add_connections(port, [TrackedConnection("tcp", port.ip, peer, n, 80, 600) for n in (4000, 4001)])
+        found = {one.source_port for one in driver.connections(port) if peer in (one.source, one.destination)}
+    assert not creations and found == {80 if gives_up else 4000, 4001}
+    assert ("cannot replace the conntrack entry" in caplog.text) == gives_up
 
 
 @pytest.mark.parametrize(
