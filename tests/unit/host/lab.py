@@ -194,6 +194,8 @@ def kill_host(machine: ComputeHost) -> None:
     machine.guests.close()
     machine.networks._keeper.kill()
     machine.networks._shielder.kill()
+    machine.networks._elector.kill()
+    machine.networks._learner.kill()
 
 
 class Lab:
