@@ -69,7 +69,7 @@ class LocalBus(Bus):
         self._member_callbacks: list[Callable[[Member, Status], None]] = []
         self._gap_callbacks: list[Callable[[str, str], None]] = []
         self.requests: dict[tuple[str, str], Work] = {}  # (caller, its request id)
-        self._greenlets: set[gevent.Greenlet] = set()
+        self._greenlets: dict[gevent.Greenlet, Work] = {}
 
     def serve(self, agent: Surface) -> None:
         self.dispatcher.add(agent)
@@ -91,9 +91,10 @@ class LocalBus(Bus):
             if bus is not self:
                 bus.streams.cut(lambda stream: stream.peer == self.node, f"{self.node} is {status}")
         self.streams.close()
-        gevent.killall(list(self._greenlets), block=False)
+        running = dict(self._greenlets)
+        gevent.killall(list(running), block=False)
         self._become(status, detail)
-        for work in self.requests.values():
+        for work in (*running.values(), *self.requests.values()):
             if not work.done.ready():
                 work.done.set((False, wire_form(CallTimeout(f"{self.node}: {detail} while working"))))
 
@@ -216,8 +217,8 @@ class LocalBus(Bus):
             named, repeatable = stub.request_id is not None, handler.row.repeatable
             work = self.requests[key] = Work(caller, total_s, named=named, repeatable=repeatable)
             greenlet = gevent.spawn(self._run, handler, body, work)
-            self._greenlets.add(greenlet)
-            greenlet.rawlink(self._greenlets.discard)
+            self._greenlets[greenlet] = work
+            greenlet.rawlink(self._greenlets.pop)
         if stub.on_progress is not None:
             work.on_progress.append(stub.on_progress)
         return work
@@ -229,7 +230,7 @@ class LocalBus(Bus):
             outcome = (False, wire_form(error))
         finally:
             if handler.row.repeatable or not work.running.named:  # nobody asks again
-                del self.requests[work.running.caller.node, work.running.caller.request_id]
+                self.requests.pop((work.running.caller.node, work.running.caller.request_id), None)
         if not work.done.ready():
             work.done.set(outcome)
 

@@ -6,12 +6,16 @@ import time
 
 import gevent
 import pytest
+from gevent.event import Event
 
 from nova0.controller.compute.operations import attach_interface, delete, evacuate, live_migrate, staged
 from nova0.controller.conductor.operation import Operation
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.scheduler.hosts import claims
+from nova0.mesh.errors import CallTimeout
+from nova0.mesh.surface import MEMBER, Surface, call
 from nova0.objects.states import PowerState
+from tests.local_net import LocalNet
 from tests.operations import checker
 from tests.operations.explorer import explore
 from tests.operations.world import CONTROLLER, HOSTS
@@ -106,3 +110,32 @@ def test_the_checker_sees_what_is_wrong(world):
     for words in (moved.name, "the data of", "tasks without an operation", "claims: ", "power state 4"):
         assert words in found
     world.clear()
+
+
+@pytest.mark.parametrize("killed", [False, True])
+def test_a_delayed_call_ends_although_its_request_was_acknowledged(killed):
+    running, finish, net = Event(), Event(), LocalNet()
+
+    class Waiting(Surface):
+        topic = "user/waiting"
+
+        @call(allow=MEMBER, repeatable=True)
+        def wait(self) -> bool:
+            """Return when the test allows it."""
+            running.set()
+            return finish.wait()
+
+    caller, host = net.bus("lab1"), net.bus("lab2")
+    host.serve(Waiting())
+    host.start()
+    caller.start()
+    answer = gevent.spawn(caller.stub(Waiting, "lab2", request_id="delayed").wait)
+    assert running.wait(60)
+    caller.acknowledge(["delayed"])
+    if killed:
+        net.kill(host)
+        with pytest.raises(CallTimeout, match="killed while working"):
+            answer.get()
+    else:
+        finish.set()
+        assert answer.get() is True
