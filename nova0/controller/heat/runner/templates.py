@@ -18,7 +18,7 @@ def restrict() -> None:
     fetch, load = urlfetch.get, yaml.load
 
     def get(url: str, *args: Any, **kwargs: Any) -> Any:
-        if not re.fullmatch(r"file:///etc/heat/templates/\w{1,64}\.yaml", url):
+        if not re.fullmatch(r"file:///etc/heat/templates/\w{1,64}\.yaml", url, re.ASCII):
             raise urlfetch.URLFetchError("This cloud does not download templates. Send the file with the request.")
         return fetch(url, *args, **kwargs)
 
