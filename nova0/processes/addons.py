@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 
 import gevent
 from gevent.event import Event
@@ -28,6 +28,14 @@ class Addons:
 
     def __init__(self, services: Services, app: Callable[[], WsgiApp]) -> None:
         self._services, self._app, self._greenlets = services, app, Group()
+
+    def reset_statuses(self) -> None:
+        """Discard the statuses that the previous controller recorded. Call this before the API accepts requests."""
+        store = self._services.store
+        for spec in registry.specs():
+            with suppress(StoreUnavailable):  # The supervisor records the status when the store is writable again.
+                if spec.reset_status and hooks.load_if_used(store, spec.name):
+                    store.write(registry.resolve(spec.reset_status))
 
     def start(self) -> None:
         for spec in registry.specs():

@@ -134,6 +134,7 @@ class ControllerProcess:
     def start(self, before_listening: Callable[[], None] = lambda: None) -> None:
         """The API first (a port in use is reported at once), then the mesh, then the work left undone."""
         options, services, places = CONF.api, self.controller.services, api_ports.configured()
+        self._addons.reset_statuses()
         before_listening()
         listeners = (api_ports.listen_when_released if options.api_workers else api_ports.listen)(places)
         services.own_urls = api_ports.own_urls(places, services.public_url)

@@ -10,6 +10,7 @@ from nova0.controller.heat.checkpoints import Checkpoint, Report, Stopped
 from nova0.controller.heat.runner.database import MAX_BLOCKS
 from nova0.controller.heat.tables import BlockRow, HeatRow
 from nova0.controller.identity import access
+from nova0.processes.addons import Addons
 
 HEAT = "/nova0/v1/addons/heat"
 
@@ -39,6 +40,14 @@ def test_heat_is_disabled_until_an_administrator_installs_it(top):
     assert "is not installed" in str(ok(top.admin.put(HEAT), 409))
     ok(top.demo.put(HEAT), 403)
     ok(top.demo.delete(HEAT), 403)
+
+
+@pytest.mark.parametrize(("recorded", "shown"), [("running", "starting"), ("failed", "failed")])
+def test_a_new_leader_does_not_report_the_previous_heat_as_running(top, installed, recorded, shown):
+    id = enable(top)
+    top.services.store.write(lambda: HeatRow.change({"id": id}, status=recorded))
+    Addons(top.services, lambda: None).reset_statuses()
+    assert ok(top.admin.get("/nova0/v1/addons"))["addons"][0]["status"] == shown
 
 
 @pytest.mark.parametrize(("kind", "body"), [("service", {"type": "orchestration"}), ("domain", {"name": "heat"})])

@@ -7,6 +7,7 @@ SPEC = ServiceSpec(
     layer=220,  # A purge removes the stacks first, because a stack can create every other kind of resource.
     loaded_for=("heat_addon",),
     supervisor="heat.supervisor:run",
+    reset_status="heat.supervisor:reset_status",
     apis=(Api("orchestration", (Mount("/nova0/heat", ("api.orchestration",)),), has_policy=False),),
     catalog=(Catalog("orchestration", "heat", "/nova0/heat/v1/%(project_id)s", is_fallback=True),),
     tables=("heat.tables",),

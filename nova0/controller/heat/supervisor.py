@@ -38,6 +38,11 @@ MAX_CONNECTIONS, MAX_LOG_BYTES, MAX_LINE_BYTES = 256, 10 << 20, 4096
 Serve = Callable[[socket.socket], None]
 
 
+def reset_status() -> None:
+    """Record, inside a transaction, that the Heat process of the previous controller has ended."""
+    HeatRow.change({"status": "running"}, status="starting")
+
+
 def run(services: Services, serve: Serve, changed: Event) -> None:
     """Return when the add-on is disabled. `serve` answers one connection to the cloud's APIs."""
     pause_s = MIN_PAUSE_S

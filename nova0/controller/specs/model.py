@@ -175,6 +175,7 @@ class ServiceSpec:
     hooks: Mapping[str, Reference] = field(default_factory=dict)  # These implement the hooks of lower layers.
     cells: Cells = Cells.PARENT_ONLY
     parent_paths: tuple[str, ...] = ()  # A parent may forward its users' requests for anything below these paths.
+    reset_status: Reference = ""  # A new leader calls this function of an enabled add-on before it serves the API.
 
     @property
     def catalog_ids(self) -> tuple[str, ...]:
