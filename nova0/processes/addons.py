@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Callable
-from contextlib import closing, suppress
+from contextlib import closing
 
 import gevent
 from gevent.event import Event
@@ -30,12 +30,11 @@ class Addons:
         self._services, self._app, self._greenlets = services, app, Group()
 
     def reset_statuses(self) -> None:
-        """Discard the statuses that the previous controller recorded. Call this before the API accepts requests."""
+        """Record that no add-on is running yet. Call this before the API accepts requests."""
         store = self._services.store
         for spec in registry.specs():
-            with suppress(StoreUnavailable):  # The supervisor records the status when the store is writable again.
-                if spec.reset_status and hooks.load_if_used(store, spec.name):
-                    store.write(registry.resolve(spec.reset_status))
+            if spec.reset_status and hooks.load_if_used(store, spec.name):
+                store.write(registry.resolve(spec.reset_status))
 
     def start(self) -> None:
         for spec in registry.specs():

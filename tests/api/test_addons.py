@@ -1,5 +1,7 @@
 """The controller's side of the Heat add-on. tests/contract/test_heat.py runs the real Heat."""
 
+from unittest.mock import Mock
+
 import msgspec
 import pytest
 from cell_tree import ok, tree_of
@@ -11,6 +13,7 @@ from nova0.controller.heat.runner.database import MAX_BLOCKS
 from nova0.controller.heat.tables import BlockRow, HeatRow
 from nova0.controller.identity import access
 from nova0.processes.addons import Addons
+from nova0.processes.controller_process import ControllerProcess
 
 HEAT = "/nova0/v1/addons/heat"
 
@@ -46,7 +49,9 @@ def test_heat_is_disabled_until_an_administrator_installs_it(top):
 def test_a_new_leader_does_not_report_the_previous_heat_as_running(top, installed, recorded, shown):
     id = enable(top)
     top.services.store.write(lambda: HeatRow.change({"id": id}, status=recorded))
-    Addons(top.services, lambda: None).reset_statuses()
+    leader = Mock(_addons=Addons(top.services, lambda: None))
+    with pytest.raises(InterruptedError):
+        ControllerProcess.start(leader, before_listening=Mock(side_effect=InterruptedError))
     assert ok(top.admin.get("/nova0/v1/addons"))["addons"][0]["status"] == shown
 
 
