@@ -128,17 +128,19 @@ def test_the_subject_identifies_a_user_and_the_name_does_not(cloud, sso, idp):
 
 
 def test_unknown_keys_share_a_fetch_that_finds_a_rotated_key(sso, idp, monkeypatch):
+    ok(sso.cloud.admin.post(f"{SSO}/providers/{sso.id}/check"))  # Otherwise, the first periodic check can add a fetch.
+    idp.calls.clear()
     old, idp.key = idp.jwt(), ECKey.generate_key(auto_kid=True)
-    assert sso.bearer(old).ok and idp.calls["keys"] == 1
+    assert sso.bearer(old).ok and idp.calls["keys"] == 0
     with client._cache_of(idp.issuer, "").lock:
         jobs = [gevent.spawn(sso.bearer, idp.jwt()) for _ in range(8)]
         wait_until(lambda: admission._running[sso.id].total() == len(jobs))
-    assert all(job.get().ok for job in jobs) and idp.calls["keys"] == 2
+    assert all(job.get().ok for job in jobs) and idp.calls["keys"] == 1
     assert "signature" in refusal(sso.bearer(old))
     monkeypatch.setattr(client, "MIN_FETCH_INTERVAL_S", 3600)
     with gevent.Timeout(0.05, False):
         client.Client(idp.issuer, client.Settings(client_id="nova0"), "").discover(refetch=True)
-    assert idp.calls["keys"] == 3
+    assert idp.calls["keys"] == 2
 
 
 def test_groups_are_read_in_each_dialect(sso, idp):
