@@ -11,6 +11,7 @@ from tests.unit.cli.test_everyday import demo as demo
 from tests.unit.cli.test_everyday import listed, own_rules
 from tests.unit.cli.test_everyday import nova0 as nova0
 from tests.unit.cli.test_everyday import started as started
+from tests.waiting import wait_until
 
 
 def names(balancer):
@@ -29,7 +30,8 @@ def test_a_load_balancer_is_created_changed_and_deleted(nova0, demo):
     shown = nova0("balancer show web")
     assert shown.count("8080 80/http ONLINE") == 2 and "host fake" in shown
     assert "53/udp, 80/http 4 fake" in nova0("balancer list --all")
-    assert nova0("--complete balancer show w") == "web"
+    # Completion gives up after one second, which a busy machine can exceed.
+    assert wait_until(lambda: nova0("--complete balancer show w")) == "web"
     nova0("rename web1 old")
     assert names(nova0("balancer remove web old --json")) == ["web2", "web2"]
     assert "nothing was deleted" in nova0("balancer rm web web2 --yes", code=1)
