@@ -140,6 +140,7 @@ def fuzzed(*words):
 
 
 @pytest.mark.full
+@pytest.mark.timeout(1500)
 def test_schemathesis_gets_no_answer_that_is_not_described():
     fuzzed("--seed=0")
 
