@@ -2,10 +2,14 @@
 
 from unittest.mock import Mock
 
+import gevent
 import msgspec
 import pytest
 from cell_tree import ok, tree_of
+from gevent.event import Event
+from gevent.queue import Queue
 
+from nova0.controller.api import orchestration
 from nova0.controller.db.identity_tables import RoleRow
 from nova0.controller.heat import accounts, checkpoints, installation
 from nova0.controller.heat.checkpoints import Checkpoint, Report, Stopped
@@ -61,6 +65,31 @@ def test_the_entries_of_another_heat_are_neither_taken_over_nor_deleted(top, ins
     assert kind in str(ok(top.admin.put(HEAT), 409))
     ok(top.admin.delete(HEAT))
     ok(top.admin.delete(f"/identity/v3/{kind}s/{id}"), 204)
+
+
+@pytest.mark.parametrize(("limit", "other_status"), [("MAX_REQUESTS_PER_PROJECT", 503), ("MAX_REQUESTS", 429)])
+def test_requests_past_a_limit_are_refused_until_others_end(top, installed, monkeypatch, limit, other_status):
+    id, arrivals, released = enable(top), Queue(), Event()
+    top.services.store.write(lambda: HeatRow.change({"id": id}, status="running"))
+
+    def stall(request, *_):
+        if request.project_id == top.demo.project_id:
+            arrivals.put(request)
+            released.wait(60)
+        raise TimeoutError
+
+    def stacks(user):
+        return user.get(f"/nova0/heat/v1/{user.project_id}/stacks")
+
+    monkeypatch.setattr(orchestration, "_exchange", stall)
+    monkeypatch.setattr(orchestration, limit, 1)
+    stalled = gevent.spawn(stacks, top.demo)
+    arrivals.get(timeout=60)
+    ok(stacks(top.demo), 429)
+    ok(stacks(top.admin), other_status)
+    released.set()
+    for response in (stalled.get(), stacks(top.demo)):
+        assert "did not answer" in str(ok(response, 503))
 
 
 def test_managers_can_grant_the_stack_role_only_in_the_stack_domain(top, installed):
