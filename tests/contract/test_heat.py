@@ -5,6 +5,7 @@ import os
 import re
 import signal
 import subprocess
+import sys
 from contextlib import suppress
 from importlib.metadata import distributions
 from pathlib import Path
@@ -40,6 +41,17 @@ WAITING = template(
     handle=("Heat::WaitConditionHandle", {}),
     wait=("Heat::WaitCondition", {"handle": {"get_resource": "handle"}, "timeout": 900}),
 )
+# This program fills the database from inside the sandbox, which would take minutes through the API.
+FILL = """
+import contextlib, sqlite3, sys, uuid
+from runner import database
+database.configure(connection := database.connect())
+for size in (16 << 20, 1 << 20, 64 << 10, 4 << 10):
+    with contextlib.suppress(sqlite3.OperationalError):
+        while True:
+            row = str(uuid.uuid4()), sys.argv[1], "{}".ljust(size)
+            connection.execute("INSERT INTO software_config (id, tenant, config) VALUES (?, ?, ?)", row)
+"""
 
 
 @pytest.fixture(scope="module")
@@ -177,6 +189,42 @@ def test_a_failure_is_reported_and_neither_blocks_a_purge_nor_leaves_a_stack_in_
     assert metric(lab, "heat") == 0 and not is_in_database(lab, purged.project_id)
     assert "was restarted" in stack.wait("CREATE_FAILED").show()["stack_status_reason"]
     stack.update(template()).delete()
+
+
+def test_a_project_cannot_exceed_its_number_of_stacks(lab):
+    tenant = lab.tenant()
+    for number in range(sandbox.MAX_STACKS_PER_PROJECT):
+        Stack(tenant, template(), f"lab{number}")
+    assert "maximum stacks per tenant" in str(refusal(Stack, tenant, template()))
+    Stack(lab.tenant(), template()).wait().delete()
+    lab.finish(lab.begin("reset", tenant))
+    Stack(tenant, template()).wait().delete()
+
+
+def test_a_database_error_does_not_log_the_values_of_a_user(lab):
+    tenant, log = lab.tenant(), lab.controller.state / "log/heat.log"
+    body = {"name": ["not a string"], "group": "script", "config": "private-text"}
+    refusal(tenant.call, "POST", f"{root(tenant)}/software_configs", body)
+    wait_until(lambda: re.search(r"INSERT INTO software_config.*\n.*parameters", log.read_text()), log.read_text)
+    assert "private-text" not in log.read_text()
+
+
+def test_a_full_database_keeps_its_stacks_and_a_purge_frees_it(lab):
+    tenant, stack = lab.tenant(), Stack(lab.tenant(), SMALL).wait()
+    outputs, inside = stack.outputs(), process(lab)
+    python = ["nsenter", "--target", inside.name, "--mount", "--root", "--wd", Path(sys.executable).resolve()]
+    subprocess.run([*python, "-S", "-c", FILL, tenant.project_id], env={"PYTHONPATH": "/addon"}, check=True)
+    error = refusal(Stack, tenant, template() | {"description": "large " * 10_000})
+    assert error.status == 400 and "Heat's database is full" in str(error)
+    assert "98% full" in lab.controller.run("doctor", "--fake", code=None).stdout
+    os.kill(int(inside.name), signal.SIGKILL)
+    wait_for(lab, "starting")
+    wait_for(lab, "running")
+    assert stack.outputs() == outputs
+    lab.finish(lab.begin("purge", tenant))
+    wait_until(lambda: len(lab.sql("SELECT number FROM heat_block")) < 100, "the space is free", 240, 1)
+    assert stack.outputs() == outputs
+    stack.delete()
 
 
 def test_disabling_refuses_to_lose_stacks_and_then_removes_everything(lab):

@@ -102,5 +102,6 @@ def issues(services: Services) -> list[Issue]:
     if error:
         found.append(Issue("controller", f"Heat is not running: {error}", "see docs/how-to/heat.md"))
     if used >= NEARLY_FULL:
-        found.append(Issue("controller", f"Heat's database is {used:.0%} full", "delete stacks or software configs"))
+        remedy = "delete stacks or software configs, or purge a project; a deleted stack frees its space after a day"
+        found.append(Issue("controller", f"Heat's database is {used:.0%} full", remedy))
     return found

@@ -7,6 +7,7 @@ import json
 import logging
 import os
 import socket
+import sqlite3
 import sys
 import threading
 import time
@@ -82,12 +83,20 @@ def _load_api(settings: dict[str, Any]) -> Any:
 def _open_database() -> None:
     """Create or migrate Heat's tables."""
     import sqlalchemy
-    from heat.db import migration
+    from heat.common.exception import RequestLimitExceeded
+    from heat.db import api, migration
 
     def begin_immediately(_: Any, cursor: Any, statement: str, parameters: Any, *others: Any) -> tuple[str, Any]:
         """Take the write lock first, because SQLite does not wait for it in a transaction that has already read."""
         return "BEGIN IMMEDIATE" if statement == "BEGIN" else statement, parameters
 
+    def explain_full_database(context: Any) -> None:
+        """Raise one of Heat's own exceptions, because its API omits the message of any other."""
+        if getattr(context.original_exception, "sqlite_errorcode", None) == sqlite3.SQLITE_FULL:
+            raise RequestLimitExceeded(message="Heat's database is full. Ask an administrator to run `nova0 doctor`.")
+
+    sqlalchemy.event.listen(sqlalchemy.Engine, "handle_error", explain_full_database)
     sqlalchemy.event.listen(sqlalchemy.Engine, "connect", lambda connection, _: database.configure(connection))
+    api.get_engine().hide_parameters = True  # Otherwise, a failed statement logs templates and their secrets.
     migration.db_sync()  # It uses two connections at once, so they must not both take the lock.
     sqlalchemy.event.listen(sqlalchemy.Engine, "before_cursor_execute", begin_immediately, retval=True)
