@@ -6,6 +6,7 @@ from __future__ import annotations
 import os
 import signal
 import time
+from contextlib import contextmanager
 
 import pytest
 
@@ -116,6 +117,21 @@ class Routed(RealCloud):
         """What that port answers to a question mark."""
         return self.ssh(f"(echo '?'; sleep 1) | timeout 4 nc {address} {port}", name)
 
+    @contextmanager
+    def diagnosing(self, name: str, port: int):
+        """After a failed assertion, print what distinguishes a dropped connection from an unreachable guest."""
+        try:
+            yield
+        except AssertionError:
+            for host_name, host in self.lab.hosts.items():
+                lines = (host.run("conntrack", "-L") + "\n" + host.run("bridge", "fdb")).splitlines()
+                words = f"port={port} ", self.ports[name]["mac_address"]
+                print(host_name, *(line for line in lines if any(word in line for word in words)), sep="\n")
+            console = {"os-getConsoleOutput": {"length": 40}}
+            print(self.request("POST", f"/v2.1/servers/{self.servers[name]}/action", console).text)
+            print(self.ssh("netstat -tn", name))
+            raise
+
     def holders(self, address: str) -> list[str]:
         hosts = self.lab.hosts.items()
         return [name for name, host in hosts if f"{address} " in host.run("ip", "neigh", "show", "proxy")]
@@ -211,7 +227,8 @@ def test_an_outbound_connection_survives_a_migration_to_the_routers_active_host(
     assert pulse.look()[1] == real.external
     for target in (active, other):
         real.do(real.servers["db"], "os-migrateLive", LIVE | {"host": target})
-        assert pulse.look()[1] == pulse.look()[1] == real.external
+        with real.diagnosing("db", 5002):
+            assert pulse.look()[1] == pulse.look()[1] == real.external
 
 
 @also_timed
