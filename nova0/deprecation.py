@@ -15,12 +15,17 @@ F = TypeVar("F", bound=Callable[..., Any])
 COMPAT_VARIABLE = "NOVA0_COMPAT"
 
 
-def wants_release_0_1() -> bool:
-    """Return whether NOVA0_COMPAT selects the behaviour of release 0.1. Raise ValueError for an unknown value."""
+def wants_release(release: str) -> bool:
+    """Return whether NOVA0_COMPAT lists a release, such as "0.1". Raise ValueError for an unknown value."""
     value = os.environ.get(COMPAT_VARIABLE, "")
-    if value not in ("", "0.1"):
-        raise ValueError(f"{COMPAT_VARIABLE}={value!r} is not supported: set it to 0.1, or unset it")
-    return bool(value)
+    listed = set(value.replace(",", " ").split())
+    if listed - {"0.1", "0.2"}:
+        raise ValueError(f"{COMPAT_VARIABLE}={value!r} is not supported: set it to 0.1, 0.2 or 0.1,0.2, or unset it")
+    return release in listed
+
+
+def wants_release_0_1() -> bool:
+    return wants_release("0.1")
 
 
 class DeprecatedNameWarning(FutureWarning):

@@ -12,7 +12,7 @@ import pytest
 from nova0.cli.main import build_parser, discover, main
 from nova0.testing import EphemeralCloud
 from tests.compat.machine import clean_environment
-from tests.upgrade.releases import RELEASES, V0_1_0, V0_2_0, Environment
+from tests.upgrade.releases import RELEASES, V0_1_0, V0_2_0, V0_3_0, Environment
 
 HERE = Path(__file__).parent
 
@@ -25,7 +25,9 @@ def observed(python, home, **variables):
 
 
 @pytest.mark.parametrize(
-    ("release", "variables"), [(V0_1_0, {"NOVA0_COMPAT": "0.1"}), (V0_2_0, {})], ids=["0.1", "0.2"]
+    ("release", "variables"),
+    [(V0_1_0, {"NOVA0_COMPAT": "0.1"}), (V0_1_0, {"NOVA0_COMPAT": "0.2, 0.1"}), (V0_2_0, {}), (V0_3_0, {})],
+    ids=["0.1", "0.1 and 0.2", "0.2", "0.3"],
 )
 def test_commands_have_the_exit_codes_and_effects_of_a_release(release, variables, tmp_path):
     recorded = json.loads((HERE / f"behaviour-{release.name}.json").read_text())
@@ -34,7 +36,7 @@ def test_commands_have_the_exit_codes_and_effects_of_a_release(release, variable
 
 def test_an_unknown_compatibility_level_is_refused(monkeypatch, capsys):
     monkeypatch.setenv("NOVA0_COMPAT", "0.0")
-    assert main(["version"]) == 2 and "set it to 0.1, or unset it" in capsys.readouterr().err
+    assert main(["version"]) == 2 and "set it to 0.1, 0.2 or 0.1,0.2, or" in capsys.readouterr().err
     with pytest.raises(ValueError, match="NOVA0_COMPAT"):
         EphemeralCloud()
 
