@@ -55,6 +55,11 @@ def issue(
     return builder.sign(signing_key, hashes.SHA256())
 
 
+def is_always_valid(certificate: x509.Certificate) -> bool:
+    """Return whether `issue` made the certificate without a lifetime."""
+    return certificate.not_valid_after_utc.year == _FOREVER[1].year
+
+
 def private_bytes(key: PrivateKey, encoding: serialization.Encoding = serialization.Encoding.PEM) -> bytes:
     """Return the key in unencrypted PKCS #8 format."""
     return key.private_bytes(encoding, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())

@@ -1,17 +1,18 @@
-"""The cloud's own certificate authority and the API server's certificate: made once, kept, renewed on change.
+"""Creates the cloud's own certificate authority and the API's certificate.
 
-No framework, no socket: files in, files out.
+Both are valid from 1970 and have no end date, so neither age nor a wrong clock can lock clients out. Apple's limit of
+825 days applies only to certificates that start after June 2019.
 """
 
 from __future__ import annotations
 
-import datetime
 import ipaddress
 import socket
 from dataclasses import dataclass
 from pathlib import Path
 
 from cryptography import x509
+from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID
@@ -19,9 +20,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from nova0.controller import certificates
 from nova0.system import atomic_file
 
-CA_DAYS = 3650
-SERVER_DAYS = 825  # what the strictest clients accept
-RENEW_BEFORE_DAYS = 30
+FORMER_CA = "ca-former.pem"  # This is the dated CA certificate of an earlier release, of which clients may have copies.
+_CA_PREFIX, _SERVER_NAME = "nova0 CA of ", "nova0 API"
 
 
 @dataclass(frozen=True)
@@ -34,29 +34,19 @@ class TlsFiles:
 
 
 def ensure(folder: Path, names: list[str]) -> TlsFiles:
-    """Files for a server reached as `names` (addresses or host names), made or renewed where needed.
+    """Return the files of a server with these addresses or host names, and create those that are missing.
 
-    The authority stays the same for the life of `folder`, so that clients need to be told only once."""
+    The authority keeps its name and key, so clients need its certificate only once."""
     ensure_authority(folder)
-    files, ca_key_path = TlsFiles(folder / "ca.pem", folder / "server.pem", folder / "server.key"), folder / "ca.key"
+    files = TlsFiles(folder / "ca.pem", folder / "server.pem", folder / "server.key")
     wanted = sorted({*names, "localhost", "127.0.0.1", socket.gethostname()})
-    if _serves(files, wanted):
-        return files
-    ca_key_read = serialization.load_pem_private_key(ca_key_path.read_bytes(), password=None)
-    assert isinstance(ca_key_read, ec.EllipticCurvePrivateKey)
-    authority = x509.load_pem_x509_certificate(files.ca.read_bytes())
-    key = ec.generate_private_key(ec.SECP256R1())
-    certificate = certificates.issue(
-        "nova0 API",
-        key.public_key(),
-        ca_key_read,
-        issuer=authority,
-        lifetime=datetime.timedelta(days=SERVER_DAYS),
-        names=[_name(name) for name in wanted],
-        purposes=[ExtendedKeyUsageOID.SERVER_AUTH],
-    )
-    atomic_file.write(files.key, certificates.private_bytes(key), 0o600)
-    atomic_file.write(files.certificate, certificate.public_bytes(serialization.Encoding.PEM), 0o644)
+    exists = files.certificate.exists() and files.key.exists()
+    if not (exists and set(wanted) <= {str(name.value) for name in _names_in(read(files.certificate))}):
+        key = ec.generate_private_key(ec.SECP256R1())
+        certificate = _server(folder, key, [_name(name) for name in wanted])
+        files.certificate.unlink(missing_ok=True)  # A crash must not leave the old certificate with the new key.
+        atomic_file.write(files.key, certificates.private_bytes(key), 0o600)
+        _write(files.certificate, certificate)
     return files
 
 
@@ -66,22 +56,70 @@ def ensure_authority(folder: Path) -> None:
     if not ((folder / "ca.pem").exists() and (folder / "ca.key").exists()):
         key = ec.generate_private_key(ec.SECP256R1())
         atomic_file.write(folder / "ca.key", certificates.private_bytes(key), 0o600)
-        atomic_file.write(folder / "ca.pem", _authority(key).public_bytes(serialization.Encoding.PEM), 0o644)
+        _write(folder / "ca.pem", _authority(f"{_CA_PREFIX}{socket.gethostname()}"[:64], key))
 
 
-def _serves(files: TlsFiles, wanted: list[str]) -> bool:
-    if not (files.certificate.exists() and files.key.exists()):
+def remove_dates(folder: Path) -> None:
+    """Sign the dated certificates of an earlier release again, with the same names and keys but without dates.
+
+    Certificates that an operator has put into the directory stay. Raise OSError or ValueError for an unusable file."""
+    authority = read(folder / "ca.pem")
+    name = _common_name(authority)
+    if name.startswith(_CA_PREFIX) and not certificates.is_always_valid(authority):
+        _write(folder / FORMER_CA, authority)
+        _write(folder / "ca.pem", _authority(name, _key(folder / "ca.key")))
+    if (path := folder / "server.pem").exists():
+        server = read(path)
+        if not certificates.is_always_valid(server) and _is_ours(server, authority):
+            _write(path, _server(folder, _key(folder / "server.key"), _names_in(server)))
+
+
+def read(path: Path) -> x509.Certificate:
+    """Return the first certificate of a PEM file. Raise OSError or ValueError."""
+    return x509.load_pem_x509_certificate(path.read_bytes())
+
+
+def _write(path: Path, certificate: x509.Certificate) -> None:
+    atomic_file.write(path, certificate.public_bytes(serialization.Encoding.PEM), 0o644)
+
+
+def _key(path: Path) -> ec.EllipticCurvePrivateKey:
+    key = serialization.load_pem_private_key(path.read_bytes(), password=None)
+    if not isinstance(key, ec.EllipticCurvePrivateKey):
+        raise ValueError(f"{path} is not an elliptic curve key")
+    return key
+
+
+def _authority(name: str, key: ec.EllipticCurvePrivateKey) -> x509.Certificate:
+    return certificates.issue(name, key.public_key(), key, lifetime=None, is_authority=True)
+
+
+def _server(folder: Path, key: ec.EllipticCurvePrivateKey, names: list[x509.GeneralName]) -> x509.Certificate:
+    return certificates.issue(
+        _SERVER_NAME,
+        key.public_key(),
+        _key(folder / "ca.key"),
+        issuer=read(folder / "ca.pem"),
+        lifetime=None,
+        names=names,
+        purposes=[ExtendedKeyUsageOID.SERVER_AUTH],
+    )
+
+
+def _is_ours(server: x509.Certificate, authority: x509.Certificate) -> bool:
+    try:
+        server.verify_directly_issued_by(authority)
+    except (ValueError, TypeError, InvalidSignature):
         return False
-    certificate = x509.load_pem_x509_certificate(files.certificate.read_bytes())
-    left = certificate.not_valid_after_utc - datetime.datetime.now(datetime.UTC)
-    names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    have = {str(name.value) for name in names}
-    return left.days > RENEW_BEFORE_DAYS and set(wanted) <= have
+    return _common_name(server) == _SERVER_NAME
 
 
-def _authority(key: ec.EllipticCurvePrivateKey) -> x509.Certificate:
-    name = f"nova0 CA of {socket.gethostname()}"[:64]
-    return certificates.issue(name, key.public_key(), key, lifetime=datetime.timedelta(days=CA_DAYS), is_authority=True)
+def _common_name(certificate: x509.Certificate) -> str:
+    return "".join(str(one.value) for one in certificate.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME))
+
+
+def _names_in(certificate: x509.Certificate) -> list[x509.GeneralName]:
+    return list(certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value)
 
 
 def _name(name: str) -> x509.GeneralName:

@@ -90,6 +90,7 @@ def run(role: Role, state_path: Path, *, daemon: bool, seeding: bool, began: flo
     """Start the processes of `role`, seed, say where everything is; then stay unless `daemon`."""
     configuration.warn_at_start()
     _public_url(role)
+    _renew_certificates(state_path)
     signal.signal(signal.SIGTERM, _as_interrupt)
     progress = Progress(quiet=True)
     supervisor = start.start(role, state_path, daemon=daemon)
@@ -97,8 +98,12 @@ def run(role: Role, state_path: Path, *, daemon: bool, seeding: bool, began: flo
         door = FrontDoor(state_path, began)
         running = start.wait_ready(role, state_path, supervisor, seen=door.seen)
         roles.save(state_path, role)
-        progress = Progress()
-        has_tiny = not seeding or door.demo is None or _seed(role, state_path, door.demo, door.admin_entry, progress)
+        progress, has_tiny, failure = Progress(), True, door.failure
+        if seeding and door.demo:
+            try:
+                has_tiny = _seed(role, state_path, door.demo, door.admin_entry, progress)
+            except Failure as error:
+                failure = error
     except BaseException:
         progress.end()
         with contextlib.suppress(ProcessLookupError):
@@ -107,15 +112,38 @@ def run(role: Role, state_path: Path, *, daemon: bool, seeding: bool, began: flo
         raise
     progress.end()
     _say_if_not_found()
-    _farewell(role, state_path, running.facts, time.monotonic() - began, door.answered_s, has_tiny)
+    if failure:  # The agents keep running, because a guest may be the router or the time server that the fix needs.
+        print(f"nova0: all processes are running, but the API check failed: {failure.message}", file=sys.stderr)
+    else:
+        _farewell(role, state_path, running.facts, time.monotonic() - began, door.answered_s, has_tiny)
     if daemon:
-        return 0
+        return failure.code if failure else 0
     sys.stdout.flush()
     try:
         return running.follow()
     except KeyboardInterrupt:
         print("nova0: stopped; guests keep running. Run `nova0 up` to resume", file=sys.stderr)
         return 130
+
+
+def _renew_certificates(state_path: Path) -> None:
+    """Replace the dated certificates of an earlier release, and the copies of the CA that `nova0 up` has written."""
+    if not (state_path / "tls/ca.key").exists():
+        return
+    from nova0.controller import tls
+
+    try:
+        tls.remove_dates(state_path / "tls")
+        body = (state_path / "tls/ca.pem").read_bytes()
+        for path in (Path(one["path"]) for one in outside.everything(state_path, outside.CA)):
+            if outside.is_as_written(state_path, path) and path.read_bytes() != body:
+                owner = path.stat()
+                with atomic_file.writing(path, 0o644) as file:
+                    file.write(body)
+                    os.fchown(file.fileno(), owner.st_uid, owner.st_gid)
+                outside.remember(state_path, outside.CA, path, body)
+    except (OSError, ValueError) as error:
+        print(f"nova0: the certificates in {state_path / 'tls'} could not be renewed: {error}", file=sys.stderr)
 
 
 def _say_if_not_found() -> None:
@@ -165,6 +193,7 @@ class FrontDoor:
     def __init__(self, state_path: Path, began: float) -> None:
         self._state_path, self._began = state_path, began
         self.demo: Cloud | None = None
+        self.failure: Failure | None = None  # This is the reason why the API refused the sign-in.
         self.admin_entry: dict[str, Any] = {}
         self._shown: set[str] = set()  # notes; both processes of a machine may have the same
         self.answered_s = 0.0  # from the start of `up` to the first answered call
@@ -180,10 +209,12 @@ class FrontDoor:
             try:
                 self.demo.sign_in()
             except Failure as failure:
-                if not facts.get("failover"):
-                    raise
-                print(f"the API is not available until a controller leads: {failure.message}", flush=True)
-                self.demo, facts["is_waiting"] = None, True
+                self.demo = None
+                if facts.get("failover"):
+                    print(f"the API is not available until a controller leads: {failure.message}", flush=True)
+                    facts["is_waiting"] = True
+                else:
+                    self.failure = failure
             self.answered_s = time.monotonic() - self._began
 
 

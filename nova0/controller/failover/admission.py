@@ -18,7 +18,8 @@ from nova0.controller.identity import credentials
 from nova0.controller.volume.encryption import keys, wrapping
 
 MAX_SKEW_S = 30.0
-_COMPARED_FILES = (tokens.KEY_FILE, credentials.KEY_FILE, "tls/ca.pem")
+_COMPARED_FILES = (tokens.KEY_FILE, credentials.KEY_FILE)
+_CA_CERTIFICATE, _CA_KEY = "tls/ca.pem", "tls/ca.key"
 
 
 def clock_problem(lease: Lease) -> str:
@@ -65,12 +66,23 @@ def check_keys(registry: Registry, state_dir: Path) -> None:
             actual[wrapping.FILE] = expected.get(wrapping.FILE)
         with suppress(wrapping.Locked):
             actual[wrapping.FILE] = wrapping.fingerprint(state_dir, may_make=not expected and not wrapped)
-        if wrong := [name for name, digest in expected.items() if actual.get(name) != digest]:
-            raise StoreRefused(
-                f"{', '.join(wrong)} in {state_dir} is missing or differs from the key of the other controllers: copy "
-                "it from one of them, or use the same key_encryption_key_command"
-            )
-        text[0] = json.dumps({name: digest for name, digest in actual.items() if digest}, sort_keys=True)
+        # Earlier releases compare the CA's certificate and refuse unknown entries. Each controller signs that
+        # certificate again for itself, so the entry stays as it is, and the key has a separate setting.
+        actual[_CA_CERTIFICATE] = expected.get(_CA_CERTIFICATE)
+        text[0] = _agreed(expected, actual, state_dir)
+    with registry.setting("ca_fingerprint") as text:
+        path = state_dir / _CA_KEY
+        text[0] = _agreed(json.loads(text[0]), {_CA_KEY: _digest(path)} if path.exists() else {}, state_dir)
+
+
+def _agreed(expected: dict[str, str], actual: dict[str, str], state_dir: Path) -> str:
+    """Return the fingerprints to store. Raise StoreRefused if one differs from the stored one."""
+    if wrong := [name for name, digest in expected.items() if actual.get(name) != digest]:
+        raise StoreRefused(
+            f"{', '.join(wrong)} in {state_dir} is missing or differs from the key of the other controllers: copy "
+            "it from one of them, or use the same key_encryption_key_command"
+        )
+    return json.dumps({name: digest for name, digest in actual.items() if digest}, sort_keys=True)
 
 
 def _digest(path: Path) -> str:

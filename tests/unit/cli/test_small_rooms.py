@@ -91,6 +91,33 @@ def test_tls_keeps_its_ca_and_renews_for_a_new_name(tmp_path):
     assert again.ca.read_bytes() == ca and again.certificate.read_bytes() != certificate
 
 
+def test_a_parent_trusts_a_cell_whose_ca_certificate_has_expired(tmp_path):
+    from datetime import timedelta
+
+    from cryptography.hazmat.primitives import serialization
+
+    from nova0.controller import certificates
+    from nova0.controller.api.http.server import tls_context
+    from nova0.controller.cells.parent import client
+
+    def connect(trusted):
+        pipes = ssl.MemoryBIO(), ssl.MemoryBIO()
+        parent = client.tls_context(trusted, False).wrap_bio(*pipes, server_hostname="localhost")
+        cell = tls_context(files.certificate, files.key).wrap_bio(*pipes[::-1], server_side=True)
+        for side in (parent, cell):
+            with pytest.raises(ssl.SSLWantReadError):
+                side.do_handshake()
+        parent.do_handshake()
+
+    files = tls.ensure(tmp_path / "cell", [])
+    key = serialization.load_pem_private_key(files.ca.with_name("ca.key").read_bytes(), None)
+    [name] = tls.read(files.ca).subject
+    former = certificates.issue(name.value, key.public_key(), key, lifetime=timedelta(hours=-1), is_authority=True)
+    connect(former.public_bytes(serialization.Encoding.PEM).decode())
+    with pytest.raises(ssl.SSLCertVerificationError):
+        connect(tls.ensure(tmp_path / "other", []).ca.read_text())
+
+
 def test_call_arguments_are_json_where_they_parse_else_text():
     assert mesh_door.arguments(["a=1", "b=true", 'c={"d":[2]}', "e=plain", "f="]) == {
         "a": 1, "b": True, "c": {"d": [2]}, "e": "plain", "f": "",

@@ -14,12 +14,16 @@ import socket
 import stat
 import subprocess
 import sys
+from datetime import timedelta
 from pathlib import Path
 
 import gevent
 import pytest
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ec
 
 from nova0.cli.machine import processes
+from nova0.controller import certificates
 from tests.ports import free_port
 from tests.stock_client import forked_openstack
 from tests.waiting import wait_until
@@ -385,6 +389,20 @@ def test_a_public_api_speaks_tls_that_clouds_yaml_trusts(box):
 
     Path(entry["cacert"]).write_text((one.state / "tls/server.pem").read_text())
     assert "certificate" in one.run("ps", code=1).stderr
+
+
+def test_a_failed_check_of_the_api_leaves_the_agents_running(box):
+    one = box("expired")
+    one.up("--public", "127.0.0.2")
+    one.run("down")
+    key = ec.generate_private_key(ec.SECP256R1())
+    own = certificates.issue("own", key.public_key(), key, lifetime=timedelta(hours=-1))
+    (one.state / "tls/server.key").write_bytes(certificates.private_bytes(key))
+    (one.state / "tls/server.pem").write_bytes(pem := own.public_bytes(serialization.Encoding.PEM))
+    assert "all processes are running, but the API check failed" in one.run("up", "--daemon", code=1).stderr
+    wait_until(lambda: [agent["status"] for agent in one.json("agents")] == ["up", "up"])
+    assert (one.state / "tls/server.pem").read_bytes() == pem, "an operator's own certificate was replaced"
+    assert "the API's certificate" in one.run("doctor", "--fake", "--json", code=None).stdout
 
 
 def test_a_port_in_use_is_said_and_nothing_is_made(box):

@@ -36,6 +36,7 @@ MAX_IDLE_CONNECTIONS = 4  # This limit applies to each cell.
 IDLE_TIMEOUT_S = 30.0  # The API server closes an idle connection after 75 s.
 CALL_TIMEOUT_S = 55.0  # A cell may take 45 s to answer a server action.
 CHECK_INTERVAL_S = 1.0
+_X509_V_FLAG_NO_CHECK_TIME = 0x200000  # The ssl module has no name for this flag of OpenSSL.
 
 declare(
     [
@@ -249,6 +250,8 @@ def tls_context(certificates: str, uses_system_trust: bool) -> ssl.SSLContext:
     if uses_system_trust:
         context.load_default_certs()
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    else:  # The link trusts the key of the cell's own CA, whose certificate has an end date in earlier releases.
+        context.verify_flags |= _X509_V_FLAG_NO_CHECK_TIME
     return context
 
 
