@@ -13,6 +13,7 @@ from pathlib import Path
 from msgspec import Struct
 
 JUMP_S = 60.0  # what the clock of the day may differ by: NTP corrects less than this without anybody's noticing
+EARLIEST_TIME = 1735689600  # A clock that shows a time before 2025 was never set.
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 _STARTED = time.monotonic()
 
@@ -36,10 +37,15 @@ def ticks() -> float:
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
+def uptime_s() -> float:
+    """Return the seconds since this process started."""
+    return time.monotonic() - _STARTED
+
+
 def until_next(period_s: float) -> float:
     """Seconds until this process's next multiple of `period_s`, passing over one that is all but there. Timers that
     sleep so long wake together: waking costs an idle process more than its work. Processes differ by their starts."""
-    left_s = -(time.monotonic() - _STARTED) % period_s
+    left_s = -uptime_s() % period_s
     return left_s if left_s > period_s / 50 else left_s + period_s
 
 

@@ -9,13 +9,13 @@ import time
 from pathlib import Path
 
 from nova0.drivers.findings import BLOCKS, OK, WARNING, Finding, Look
+from nova0.system.clock import EARLIEST_TIME
 from nova0.system.packages import install_hint
 
 DISK_BLOCKS_MB, DISK_WARNS_MB = 200, 2048
 MEMORY_WARNS_MB = 512
 DOOR_PORT = 7740
-EARLIEST = 1735689600  # 2025-01-01: a clock before that was never set, and TLS and tokens fail
-LATEST = EARLIEST + 10 * 365 * 86400  # no machine runs this version by then
+LATEST = EARLIEST_TIME + 10 * 365 * 86400  # no machine runs this version by then
 
 
 def check(look: Look) -> list[Finding]:
@@ -67,7 +67,7 @@ def _memory(look: Look) -> Finding:
 
 
 def _clock(look: Look) -> Finding:
-    if not EARLIEST <= time.time() < LATEST:
+    if not EARLIEST_TIME <= time.time() < LATEST:
         found = time.strftime("the system date is %Y-%m-%d, so certificates and tokens will fail validation")
         remedy = f"set it: date -s 'YYYY-MM-DD HH:MM'; then {install_hint('chrony', look.root)}"
         return Finding("clock", BLOCKS, found, remedy)

@@ -151,7 +151,7 @@ def _clock(look: Look) -> list[Finding]:
             "clock and store",
             WARNING,
             f"moved {way} by {abs(moved):.0f} s since {steady_clock.shown(kept.at.wall)}",
-            "correct the clock and synchronize it (chrony); displayed times are affected, but tokens and leases are "
-            "not",
+            "correct the clock and synchronize it (chrony); displayed times and retention are affected, but tokens and "
+            "leases are not",
         )
     ]

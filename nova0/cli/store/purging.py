@@ -35,7 +35,7 @@ def run(
     with access.refusals(), closing(factory.open_store(access.own(state_path))) as store:
         size = store.size()
         found = store.read(lambda: ageing.count(cutoff))
-        ahead_s = time.time() - store.read(slow_clock.shown)
+        ahead_s = store.read(slow_clock.lag_s)
         counts = ", ".join(f"{number} {name}" for name, number in found.items() if number) or "nothing"
         answer = {
             "before": before.isoformat(timespec="seconds"),

@@ -1,7 +1,7 @@
-"""The time by which rows age. It never runs ahead of the machine's clock, and follows it at no more than four times
-the pace at which time passes for this process: a clock that is a year ahead for a day ages nothing by more than four.
+"""The retention clock, by which rows, objects and expired servers age.
 
-Time in which no controller ran is made up for at the same pace.
+It follows the system clock at no more than four times the real pace, so a clock that is a year ahead for a day ages
+nothing by more than four days. It makes up for downtime at the same pace. It waits while the system clock is behind it.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import peewee
 from nova0.controller.db.base_table import now
 from nova0.controller.db.operation_tables import FactRow, OperationRow
 from nova0.controller.db.store import after_commit
+from nova0.system.clock import EARLIEST_TIME
 
 PACE = 4.0
 _NAME = "ageing_clock"
@@ -25,19 +26,30 @@ class SlowClock:
         self._asked_at = time.clock_gettime(time.CLOCK_BOOTTIME)
 
     def now(self) -> float:
-        """In a transaction: seconds since the epoch, as far as believed."""
+        """Advance the clock in a transaction, and return its time or the system time, whichever is earlier."""
         asked_at = time.clock_gettime(time.CLOCK_BOOTTIME)
         passed = asked_at - self._asked_at
         after_commit(lambda: setattr(self, "_asked_at", asked_at))
-        believed = min(now(), shown() + PACE * passed)
-        FactRow.put(name=_NAME, value=believed)
+        before = shown()
+        believed = min(now(), before + PACE * passed)
+        FactRow.put(name=_NAME, value=max(before, believed))
         return believed
 
 
 def shown() -> float:
-    """In a transaction: what the clock showed last. Before it was ever asked, the last that was asked of the store."""
+    """Return the clock's time in a transaction. It starts at the last operation, and ignores an unset clock."""
     row = FactRow.get_or_none(FactRow.name == _NAME)
-    if row is not None and isinstance(row.value, int | float):
+    if row is not None and isinstance(row.value, int | float) and row.value >= EARLIEST_TIME:
         return float(row.value)
     last = OperationRow.select(peewee.fn.MAX(OperationRow.created_at)).scalar()
-    return min(now(), float(last)) if last is not None else now()
+    return min(now(), float(last)) if last is not None and last >= EARLIEST_TIME else now()
+
+
+def lag_s() -> float:
+    """Return in a transaction how far the clock is behind the system time. The result is negative if it is ahead."""
+    return now() - shown()
+
+
+def synchronize() -> None:
+    """Set the clock to the system time in a transaction."""
+    FactRow.put(name=_NAME, value=now())

@@ -233,6 +233,31 @@ def test_a_clock_that_jumps_ages_nothing(store, monkeypatch):
     assert counts(store)["InstanceRow"] == 0
 
 
+@pytest.mark.parametrize("is_first_start", [False, True])
+def test_retention_continues_after_the_clock_has_shown_1970(store, monkeypatch, is_first_start):
+    clocks = Clocks(monkeypatch)
+    store.write(lambda: (a_server("old", 80), a_server("running")))
+    keeping = Upkeep(store, NOWHERE)
+    if not is_first_start:
+        keeping.once()
+    right, clocks.wall = clocks.wall, 600
+    keeping.once()
+    assert counts(store)["InstanceRow"] == 2
+    clocks.wall = right
+    clocks.pass_(11)
+    keeping.once()
+    assert counts(store)["InstanceRow"] == 1
+
+
+def test_a_clock_that_was_a_month_behind_has_no_lasting_effect(store, monkeypatch):
+    clocks, keeping = Clocks(monkeypatch), Upkeep(store, NOWHERE)
+    keeping.once()
+    clocks.wall -= 30 * DAY_S
+    assert store.write(keeping.clock.now) == clocks.wall, "nothing may be deleted by a time that is still ahead"
+    clocks.wall += 30 * DAY_S
+    assert store.read(slow_clock.lag_s) == pytest.approx(0, abs=1)
+
+
 def test_a_store_that_rested_for_long_makes_up_for_it(store, monkeypatch):
     clocks = Clocks(monkeypatch)
     store.write(lambda: a_server("x", 0))
