@@ -90,6 +90,7 @@ def _job(args: argparse.Namespace, stack: ExitStack, name: str) -> Job:
 
 
 def _from_file(args: argparse.Namespace, stack: ExitStack, properties: dict[str, str]) -> int:
+    from nova0.cli import terminal
     from nova0.cli.failure import Failure
     from nova0.cli.imports import from_file, new_server
     from nova0.cli.operations import importing
@@ -98,6 +99,8 @@ def _from_file(args: argparse.Namespace, stack: ExitStack, properties: dict[str,
 
     found = importing.find(args.source, args.connect, must_boot=not args.volume, stack=stack, quiet=args.json)
     warning = found.warning
+    for note in found.notes:
+        terminal.complain(f"warning: {terminal.cell(note)}")
     found.properties.update(properties)
     job = _job(args, stack, args.name)
     if args.volume:

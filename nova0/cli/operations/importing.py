@@ -21,6 +21,13 @@ from nova0.disk_image.unpacking import detection
 from nova0.host.virt.libvirt.guest_xml import NAMESPACE
 from nova0.host.virt.libvirt.library import libvirt
 
+_OTHER_STORAGE = {
+    "shared directory": "filesystem",
+    "LUN": "disk[@device='lun']",
+    "CD": "disk[@device='cdrom']",
+    "floppy disk": "disk[@device='floppy']",
+}
+
 
 @dataclass(frozen=True, kw_only=True)
 class Found:
@@ -32,6 +39,7 @@ class Found:
     memory_mb: int = 512
     properties: dict[str, str] = field(default_factory=dict)
     further: list[Found] = field(default_factory=list)  # a domain's disks that it does not boot from
+    notes: list[str] = field(default_factory=list)  # Each names storage of the source that the copy lacks or moves.
     unpacked: BinaryIO | None = None  # If `disk` had to be unpacked, this temporary file has the result.
 
     @property
@@ -68,6 +76,11 @@ def find(source: str, uri: str, *, must_boot: bool = True, stack: ExitStack | No
         memory_mb=int(domain.findtext("memory", "0")) // 1024,
         properties=image_properties(domain, disks[0]),
         further=[_disk(*_place(source, disk)) for disk in disks[1:]],
+        notes=[
+            f"the domain's {kind} {' '.join(source.attrib.values())} is not copied"
+            for kind, path in _OTHER_STORAGE.items()
+            for source in domain.iterfind(f"devices/{path}/source")
+        ],
     )
 
 
@@ -189,7 +202,12 @@ def _unpacked(stack: ExitStack, path: Path, progress: Progress) -> Found:
         found.append(Found(disk=path, disk_format=disk_format, size_gb=size_gb, bases=[], unpacked=disk.file))
     properties = hardware.image_properties()
     return replace(
-        found[0], vcpus=hardware.vcpus, memory_mb=hardware.memory_mb, properties=properties, further=found[1:]
+        found[0],
+        vcpus=hardware.vcpus,
+        memory_mb=hardware.memory_mb,
+        properties=properties,
+        further=found[1:],
+        notes=hardware.notes,
     )
 
 

@@ -7,6 +7,7 @@ from typing import Annotated, Literal
 from msgspec import Meta, Struct
 
 MAX_DISKS = 16
+MAX_NOTES, MAX_NOTE_BYTES = 32, 400
 Property = Literal[
     "hw_firmware_type", "hw_machine_type", "hw_disk_bus", "hw_vif_model", "os_secure_boot", "os_type", "hw_vm_mode"
 ]
@@ -29,6 +30,7 @@ class Hardware(Struct, kw_only=True):
     memory_mb: int = 512
     disk_gb: int = 0
     properties: dict[Property, Annotated[str, Meta(pattern=r"\A[a-z0-9]{1,16}\Z")]] = {}
+    notes: Annotated[list[str], Meta(max_length=MAX_NOTES)] = []  # Each names storage that the copy lacks or moves.
 
     def image_properties(self) -> dict[str, str]:
         return {str(name): value for name, value in self.properties.items()}

@@ -20,8 +20,8 @@ import msgspec
 
 from nova0.disk_image import layout
 from nova0.disk_image.layout import BadFormat
-from nova0.disk_image.unpacking import archives, compression, confinement, conversion, detection, ovf
-from nova0.disk_image.unpacking.messages import MAX_DISKS, Answer, Hardware, Job
+from nova0.disk_image.unpacking import archives, compression, confinement, containers, conversion, detection, ovf
+from nova0.disk_image.unpacking.messages import MAX_DISKS, MAX_NOTES, Answer, Hardware, Job
 from nova0.disk_image.unpacking.workspace import BLOCK, Layer, ProgramFailed, TooLarge, Workspace, blocks_of
 
 MAX_LAYERS = 6
@@ -95,7 +95,10 @@ class Unpacker:
             return self._space.new(f"{name} in {layer.label}", blocks_of(opener()))
 
         if listing.root is not None:
-            self.hardware = _container_hardware(listing.head("etc/vzdump/pct.conf"))
+            self.hardware = containers.proxmox_hardware(listing.head("etc/vzdump/pct.conf"))
+        self.hardware.notes += containers.incus_notes(listing.head("backup/index.yaml"))
+        del self.hardware.notes[MAX_NOTES:]
+        if listing.root is not None:
             root = archives.subtree(self._space, layer, listing.root) if listing.root else layer
             return [(root.fileno(), layout.ROOT_TAR)]
         name = _choose(layer, listing)
@@ -165,16 +168,6 @@ def _choose(layer: Layer, listing: archives.Listing) -> str:
     if not found and len(names) != 1:
         raise BadFormat(f"{layer.label} is an archive without a disk image, and is not a root file system in tar form")
     return (found or names)[0]
-
-
-def _container_hardware(config: bytes) -> Hardware:
-    """Return the size in the configuration of a Proxmox VE container, or the defaults."""
-    hardware = Hardware(properties={"hw_vm_mode": "exe"})
-    patterns = {"vcpus": rb"cores: *(\d+)", "memory_mb": rb"memory: *(\d+)", "disk_gb": rb"rootfs:.*size=(\d+)G"}
-    for name, pattern in patterns.items():
-        if found := re.search(rb"(?m)^" + pattern, config.partition(b"\n[")[0]):  # Sections describe snapshots.
-            setattr(hardware, name, int(found[1]))
-    return hardware
 
 
 def _answer(job: Job) -> Answer:

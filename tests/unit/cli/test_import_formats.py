@@ -107,3 +107,36 @@ def test_a_snapshot_is_named_as_one_before_its_deletion_is_suggested(lab, tmp_pa
     assert "image rm" not in lab.run("image", "add", str(path), "--name", "tiny", code=1).stderr
     [row] = [line for line in lab.run("image", "list").stdout.splitlines() if line.startswith("monday")]
     assert row.split()[-5:] == ["vm", "snapshot", "of", "server", "web"]
+
+
+@pytest.mark.parametrize("line_end", ["\n", "\r\n"])
+def test_storage_that_an_export_lacks_is_named_before_the_question(lab, tmp_path, line_end):
+    def warnings(files):
+        (tmp_path / "export").write_bytes(tar(files, "./"))
+        lines = lab.run("import", str(tmp_path / "export"), "ct", code=2).stderr.splitlines()
+        assert "into the cloud" in lines[-1]
+        return [line.partition("warning: ")[2].partition(", so")[0] for line in lines[:-1] if "warning: " in line]
+
+    config = [
+        "rootfs: local-lvm:vm-101-disk-0,size=1G",
+        "mp0: local-lvm:vm-101-disk-1,mp=/srv/photos,size=200G",
+        "mp1: local-lvm:vm-101-disk-2,mp=/data,size=100G,backup=1",
+        "mp2: /tank/media,mp=/media\x1b,backup=1",
+        "unused0: local-lvm:vm-101-disk-3",
+        "[monday]",
+        "mp3: local-lvm:vm-101-disk-4,mp=/old",
+    ]
+    assert warnings(ROOT | {"etc/vzdump/pct.conf": line_end.join(config).encode()}) == [
+        "the files of /srv/photos (local-lvm:vm-101-disk-1) are not in the export and are not copied",
+        "the files of /data (local-lvm:vm-101-disk-2) move to the root disk",
+        "the files of /media? (/tank/media) are not in the export and are not copied",
+        "the unused volume local-lvm:vm-101-disk-3 is not copied",
+    ]
+    many = "".join(f"mp{number}: /{'ü' * 900},mp=/a{line_end}" for number in range(256)).encode()
+    assert warnings(ROOT | {"etc/vzdump/pct.conf": many})[31:] == [
+        "the configuration names 225 more mount points or devices"
+    ]
+    devices = "root: {path: /, pool: default, type: disk}, data: {path: /data, pool: default, source: vol, type: disk}"
+    index = f"name: ct{line_end}config:{line_end}  container:{line_end}    expanded_devices: {{{devices}}}".encode()
+    incus = {f"backup/container/rootfs/{name}": data for name, data in ROOT.items()} | {"backup/index.yaml": index}
+    assert warnings(incus) == ["the files of /data (vol) are not in the export and are not copied"]
