@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from nova0.controller.compute.operations.restore_backup import Backup
 from nova0.controller.conductor.operation import OperationContext
-from nova0.controller.recovery import comparison, restoring
+from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.recovery import catalog, comparison, restoring
 from nova0.mesh.surface import SELF, Surface, call
 from nova0.objects.backup import DiskFormat, Item, OperationStatus, SavedServer, SavedVolume
 from nova0.objects.devices import FirmwareState
@@ -27,6 +28,10 @@ class RecoveryAgent(Surface):
     @call(allow=SELF)
     def discard(self, copy: Name) -> None:
         comparison.discard(self._context, copy)
+
+    @call(allow=SELF)
+    def items(self) -> list[Item]:
+        return self._context.store.read(lambda: catalog.existing(DATABASE))
 
     @call(allow=SELF)
     def lost(self, items: list[Item]) -> list[Item]:

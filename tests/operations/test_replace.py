@@ -3,7 +3,10 @@
 import pytest
 
 from nova0.cli.backups import restoring
+from nova0.cli.backups.exporting import Export
+from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
+from nova0.objects.backup import Item
 from nova0.objects.errors import VolumeError
 from tests.operations import checker
 from tests.operations.recovery import client
@@ -88,3 +91,36 @@ def test_a_server_is_excluded_from_backups_by_a_property(world, repository):
     world.boot(metadata={"nova0:backup": "false"})
     manifest = back_up(world, repository)
     assert not manifest.servers and not manifest.failed
+
+
+@pytest.mark.parametrize("kind", ["server", "volume"])
+def test_a_name_that_has_passed_to_another_resource_changes_nothing(world, repository, kind):
+    def rename(id, name):
+        path = "/v2.1/servers" if kind == "server" else "/volume/v3/volumes"
+        assert world.request("PUT", f"{path}/{id}", {kind: {"name": name}}).ok
+
+    def restore(name):
+        world.history.clear()
+        run = restoring.DiskRestore(client(world), repository, world.controller_dir, Progress(quiet=True))
+        run.one(None, kind, name, confirm=print if kind == "server" else None)
+        world.wait_idle()
+        return [(one["id"], one["name"], one["error"]) for one in run.results]
+
+    old, new = ((world.boot if kind == "server" else world.new_volume)(name=name) for name in ("site", "site-new"))
+    back_up(world, repository)
+    rename(old, "archive")
+    rename(new, "site")
+    operations = world.sql("SELECT id FROM operation")
+    with pytest.raises(Failure, match=f"{old}, which is now named archive; in the cloud, site is {new}"):
+        restore("site")
+    assert world.sql("SELECT id FROM operation") == operations
+    if kind == "volume":
+        return
+    assert restore(new) == [(new, "site", None)] and restore("archive") == [(old, "archive", None)]
+    export = Export(kind, "site", "vda", repository.path.with_name("site.raw"), "raw", Progress(quiet=True))
+    export.from_backup(repository, None, client(world).ask("recovery.items", list[Item]))
+    assert new in export.notes[0] and f"The file has the data of {old}" in export.notes[0]
+    world.do(old, "forceDelete")
+    with pytest.raises(Failure, match=f"{old}, which no longer exists"):
+        restore("site")
+    rename(new, "site-new")  # The checker finds a server's data by its first name.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -14,9 +15,12 @@ from nova0.cli.backups.repository import Repository
 from nova0.cli.backups.restoring import DiskRestore
 from nova0.cli.backups.saving import Backup
 from nova0.cli.cluster import controllers
+from nova0.cli.failure import Failure
 from nova0.cli.machine import mesh_door, settings
 from nova0.cli.output import Progress, counted, say, show_json, show_table
 from nova0.cli.store import access
+from nova0.mesh.errors import MeshError
+from nova0.objects.backup import Item
 
 
 def backup(args: argparse.Namespace) -> int:
@@ -97,6 +101,15 @@ def restore_disks(args: argparse.Namespace) -> int:
         outcome = f"NOT RESTORED: {one['error']}" if one["error"] else f"restored from backup {one['backup']}"
         say("; ".join([f"{one['kind']} {one['name'] or one['id']}: {outcome}", *one["notes"]]))
     return 1 if any(one["error"] for one in restore.results) else 0
+
+
+def current_items(args: argparse.Namespace, repository: Repository) -> list[Item]:
+    """Return the servers and volumes of the repository's cloud, or nothing unless its controller runs here."""
+    with suppress(Failure, MeshError, OSError):
+        repository.require_cluster(_cluster(settings.state_path(args)))
+        with mesh_door.local_node(args, ("controller",)) as node:
+            return list(Client(node).ask("recovery.items", list[Item]))
+    return []
 
 
 def _cluster(state_path: Path) -> str:

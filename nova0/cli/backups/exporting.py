@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -10,7 +11,7 @@ from pathlib import Path
 from nova0.cli.backups import disk_files
 from nova0.cli.backups.client import Capture, Client, find
 from nova0.cli.backups.repository import Repository
-from nova0.cli.backups.restoring import locate
+from nova0.cli.backups.restoring import locate, name_conflict
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
 from nova0.disk_image.layout import ROOT_TAR
@@ -55,9 +56,13 @@ class Export:
             capture.ask("begin_volume", volume=volume.volume, bitmaps=Bitmaps())
             self._write(capture, ROOT_DEVICE)
 
-    def from_backup(self, repository: Repository, backup: str | None) -> None:
-        """Copy the disk from the named backup, or from the newest one that has it."""
-        backup, manifest, item = locate(repository, backup, self.kind, self.name)
+    def from_backup(self, repository: Repository, backup: str | None, current: Sequence[Item] = ()) -> None:
+        """Copy the disk from the named backup, or from the newest one that has it.
+
+        `current` has the items of the backup's cloud. A note says if the name now belongs to another item."""
+        backup, manifest, item = locate(repository, backup, self.kind, self.name, current)
+        if conflict := name_conflict(item, self.name, current):
+            self.notes.append(f"{conflict}. The file has the data of {item.id}: give an ID to choose")
         server = manifest.servers.get(item.id)
         volume_id = self._volume_id(server.saved.instance) if server else item.id
         if volume := manifest.volumes.get(volume_id or ""):

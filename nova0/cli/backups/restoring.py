@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -46,14 +46,31 @@ def unpack_controller(
     return unpacked
 
 
-def locate(repository: Repository, backup: str | None, kind: str, name: str) -> tuple[str, Manifest, Item]:
-    """Return the newest backup that has a server or volume, or the named one. Raise Failure if there is none."""
+def locate(
+    repository: Repository, backup: str | None, kind: str, name: str, current: Sequence[Item] = ()
+) -> tuple[str, Manifest, Item]:
+    """Return the newest backup that has a server or volume, or the named one. Raise Failure if there is none.
+
+    `current` has the items of the running cloud, so that an item is also found under a name that it got later."""
+    renamed = [one.id for one in current if (one.kind, one.name) == (kind, name)]
     for candidate in repository.up_to(backup)[: 1 if backup else None]:
         manifest = repository.manifest(candidate)
-        if item := find(manifest.items(), kind, name):
-            return candidate, manifest, item
+        for wanted in (name, *(renamed if len(renamed) == 1 else ())):
+            if item := find(manifest.items(), kind, wanted):
+                return candidate, manifest, item
     where = f"backup {backup}" if backup else repository.path
     raise Failure(f"{where} has no {kind} {name}: `nova0 backup --list --json` shows the contents")
+
+
+def name_conflict(item: Item, name: str, current: Sequence[Item]) -> str:
+    """Describe both items if `name` selects `item` in a backup but another one in the cloud, or return ""."""
+    others = [one.id for one in current if (one.kind, one.name) == (item.kind, name) and one.id != item.id]
+    if name == item.id or not others:
+        return ""
+    fate = next((f"is now named {one.name}" for one in current if one.id == item.id), "no longer exists")
+    return (
+        f"in the backup, {name} is the {item.kind} {item.id}, which {fate}; in the cloud, {name} is {', '.join(others)}"
+    )
 
 
 class DiskRestore:
@@ -82,11 +99,16 @@ class DiskRestore:
 
         An existing server is replaced after `confirm` has accepted the question. Without it, Failure is raised.
         """
-        backup, manifest, item = locate(self._repository, backup, kind, name)
+        current = self._client.ask("recovery.items", list[Item])
+        backup, manifest, item = locate(self._repository, backup, kind, name, current)
+        if conflict := name_conflict(item, name, current):
+            raise Failure(f"{conflict}. Nothing was changed: give the ID of the {kind} that you want to restore")
+        existing = {one.id: one for one in current}  # Questions and results use the current names.
+        item = existing.get(item.id, item)
         attached = (
             {one.volume_id for one in manifest.servers[item.id].saved.instance.volumes} if kind == "server" else ()
         )
-        volumes = [one for one in manifest.items() if one.id in attached]
+        volumes = [existing.get(one.id, one) for one in manifest.items() if one.id in attached]
         lost = self._lost([*volumes, item])
         if item not in lost and confirm:
             self._replace(backup, manifest, item, volumes, confirm)

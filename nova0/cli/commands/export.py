@@ -35,6 +35,7 @@ def run(args: argparse.Namespace) -> int:
     from pathlib import Path
 
     from nova0.cli.backups.client import Client
+    from nova0.cli.backups.commands import current_items
     from nova0.cli.backups.exporting import Export, refuse_existing
     from nova0.cli.backups.repository import Repository
     from nova0.cli.failure import Failure
@@ -51,7 +52,8 @@ def run(args: argparse.Namespace) -> int:
     export = Export(kind, args.server, device, file if args.file else file.parent, args.format, Progress(args.json))
     try:
         if args.directory:
-            export.from_backup(Repository(Path(args.directory)), args.backup)
+            repository = Repository(Path(args.directory))
+            export.from_backup(repository, args.backup, current_items(args, repository))
         else:
             with mesh_door.local_node(args, ("host",) if args.local else ("controller", "host")) as node:
                 export.from_cloud(Client(node))

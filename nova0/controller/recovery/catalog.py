@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from typing import Literal
+
 from nova0.controller.compute import server_snapshots
 from nova0.controller.compute.instance_view import instance_of
 from nova0.controller.conductor.operation import OperationContext
 from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.sql.connection import Connection
 from nova0.controller.network import facade as networks
 from nova0.controller.recovery import relations
 from nova0.controller.servers import server_actions
@@ -66,6 +69,17 @@ class StoreCatalog:
             relations=relations.describe(row),
             snapshots=[one.name for one in server_snapshots.of_server(id)],
         )
+
+
+def existing(store: Connection) -> list[Item]:
+    """Return all servers and volumes, including those that a backup leaves out."""
+    queries: dict[Literal["server", "volume"], str] = {
+        "server": "SELECT uuid, name FROM instance WHERE deleted_at IS NULL",
+        "volume": "SELECT id, name FROM volume",
+    }
+    return [
+        Item(kind=kind, id=id, name=name or "") for kind, query in queries.items() for id, name in store.rows(query)
+    ]
 
 
 def _volume(id: str) -> SavedVolume | None:
