@@ -20,7 +20,6 @@ import sys
 import tempfile
 import time
 from collections import defaultdict
-from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from statistics import median
@@ -54,12 +53,10 @@ def rate(
     path: str,
     body: object = None,
     seconds: float = LOAD_S,
-    versions: Sequence[str] = ("2.37",),
 ) -> float:
     """Return the responses per second, or exit at an error.
 
-    Each GET has another unused query parameter, so no response cache can answer it. The requests take the
-    microversions in turn.
+    Each GET has another unused query parameter, so no response cache can answer it.
     """
     text = json.dumps(body) if body else ""
     headers = f"Host: x\r\nContent-Type: application/json\r\nContent-Length: {len(text)}\r\n"
@@ -68,7 +65,7 @@ def rate(
     def request() -> bytes:
         number = next(made.request_numbers)
         unique = f"{'&' if '?' in path else '?'}unused={number}" if method == "GET" else ""
-        return f"{method} {path}{unique} HTTP/1.1\r\n{headers}{versions[number % len(versions)]}\r\n\r\n{text}".encode()
+        return f"{method} {path}{unique} HTTP/1.1\r\n{headers}2.37\r\n\r\n{text}".encode()
 
     def client() -> int:
         count = 0

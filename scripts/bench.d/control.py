@@ -30,14 +30,11 @@ from tests.ports import free_port
 from tests.upgrade.releases import V0_2_0, Environment, Release
 
 SINGLE_BOOTS, CONCURRENT_BOOTS, LOAD_S = 14, 60, 0.4  # These apply to each round.
-# The API keeps the JSON of the last 1,000 servers that it has rendered, for each microversion. These exceed that.
-MICROVERSIONS = [f"2.{minor}" for minor in range(27, 67)]
-DETAIL, RENDERED = "list 100 servers in detail", "list 100 servers in detail, each rendered again, requests/s"
+DETAIL = "list 100 servers in detail"
 GOALS = {
     "boots per second": "≥ 1.7",
     "POST to ACTIVE, ms": "≤ 0.6",
     f"{DETAIL}, requests/s": "≥ 2",
-    RENDERED: "≥ 2",
 }
 Command = list[str]
 Samples = Iterator[tuple[str, int, float]]  # A sample has its row, the index of its version, and a value.
@@ -99,8 +96,6 @@ def requests(commands: list[Command], rounds: int) -> Samples:
         for name, (path, _) in READS.items():
             for version, one in turns(rounds):
                 yield f"{name}, requests/s", version, rate(one, "GET", path.format(shown[version]), seconds=LOAD_S)
-        for version, one in turns(rounds):
-            yield RENDERED, version, rate(one, "GET", READS[DETAIL][0], seconds=LOAD_S, versions=MICROVERSIONS)
 
 
 def resolve(commit: str) -> Release:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections import OrderedDict
 from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Any
@@ -34,8 +33,6 @@ from nova0.objects.states import PowerState, VmState
 
 _WITH_PROGRESS = {"ACTIVE", "BUILD", "REBUILD", "RESIZE", "VERIFY_RESIZE", "MIGRATING"}
 _WITH_FAULT = {VmState.ERROR, VmState.DELETED}
-KEPT_MOST, KEPT_BYTES = 1000, 4096  # texts, and of one
-_texts: OrderedDict[tuple[str, int], msgspec.Raw] = OrderedDict()
 _HOSTS = "SELECT host, forced_down, disabled FROM host WHERE host IN "
 _IMAGE_PROPERTY = re.compile(r"[a-zA-Z0-9_:. ]{1,255}")
 COLUMNS = (  # A list reads only these columns. Any other is None in its rows.
@@ -47,7 +44,7 @@ COLUMNS = (  # A list reads only these columns. Any other is None in its rows.
 
 @dataclass(kw_only=True)
 class Gathered:
-    """Everything beside the rows that their views need. What is added here is added to `about`, too."""
+    """Everything beside the rows that their views need."""
 
     addresses: dict[str, list[Address]] = field(default_factory=dict)
     group_names: dict[str, str] = field(default_factory=dict)
@@ -68,17 +65,6 @@ class Gathered:
             spec = row.shown_spec
             found = self._specs[key] = spec, _image(request, spec.image), _flavor(request, spec.flavor)
         return found
-
-    def about(self, request: Request, row: InstanceRow) -> tuple[Any, ...]:
-        """All that the view of this server is made of."""
-        uuid, host = row.uuid, row.host or ""
-        addresses, fault = self.addresses.get(uuid, ()), self.faults.get(uuid)
-        return (
-            [*row.__data__.values()], bool(row.metadata), bool(row.tags),  # what can't be read is empty, and true
-            addresses, [self.group_names.get(group) for address in addresses for group in address.security_groups],
-            fault and fault.__data__, self.zones.get(host, self.default_zone), self.server_groups.get(uuid),
-            self.hosts and host_status(request, host, self.hosts), self.evicted.get(host), self.volumes.get(uuid),
-        )  # fmt: skip
 
 
 def gather(request: Request, rows: list[InstanceRow], *, one: bool = False) -> Gathered:
@@ -132,18 +118,8 @@ def brief_text(request: Request, row: InstanceRow) -> msgspec.Raw:
 
 
 def full_text(request: Request, row: InstanceRow, known: Gathered, *, one: bool = False) -> msgspec.Raw:
-    """`full` as JSON. Clients poll, and a view takes longer than seeing that nothing of it has changed."""
-    asked = tuple(request.version), request.context.is_admin, request.prefix, one
-    key = row.uuid, hash(msgspec.json.encode((asked, known.about(request, row))))
-    text = _texts.get(key)
-    if text is None:
-        encoded = msgspec.json.encode(full(request, row, known, one=one))
-        text = msgspec.Raw(encoded)
-        if len(encoded) <= KEPT_BYTES:
-            _texts[key] = text
-            if len(_texts) > KEPT_MOST:
-                _texts.popitem(last=False)
-    return text
+    """Encode one server, so that a long list never blocks the event loop with a single encoding."""
+    return msgspec.Raw(msgspec.json.encode(full(request, row, known, one=one)))
 
 
 def full(request: Request, row: InstanceRow, known: Gathered, *, one: bool = False) -> dict[str, Any]:
