@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import errno
+
 import pytest
 
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import StoreDamaged, StoreUnavailable
+from nova0.system import atomic_file
 
 pytestmark = pytest.mark.once
 
@@ -45,3 +48,15 @@ def test_another_trouble_of_the_store_is_not_called_a_full_disk(cloud, monkeypat
     monkeypatch.setattr(cloud.store, "write", refuse)
     answer = demo.post("/v2.1/os-server-groups", GROUP)
     assert answer.status_code == code and error.message in answer.text
+
+
+def test_a_key_that_is_created_on_first_use_reports_the_full_disk(cloud, monkeypatch):
+    def full(*_):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    secret = "/key-manager/v1/secrets", {"payload": "text", "payload_content_type": "text/plain"}
+    certificate = "/nova0/v1/certificates", {}
+    with monkeypatch.context() as patch:
+        patch.setattr(atomic_file, "create", full)
+        assert [cloud.demo.post(*one).status_code for one in (secret, certificate)] == [507, 507]
+    assert all(cloud.demo.post(*one).ok for one in (secret, certificate))

@@ -66,7 +66,8 @@ def new_pair(state_dir: Path, beside: list[str], tag: bytes = b"") -> tuple[byte
 
 
 def verified(state_dir: Path, samples: list[str]) -> bytes:
-    """Return the master key if it opens one of the samples, or raise Locked. Without samples, it may be created."""
+    """Return the master key if it opens one of the samples, or raise Locked. Without samples, it may be created,
+    which can raise OSError."""
     wrapping = _read(state_dir, may_make=not samples)
     if samples and not any(_unwrapped(wrapping, one) for one in samples):
         raise _wrong(state_dir)
@@ -128,10 +129,10 @@ def _read(state_dir: Path, may_make: bool = False) -> bytes:
 
 
 def _kept(path: Path, may_make: bool) -> bytes:
+    if may_make and not path.exists():  # A failed write is an error of the disk, and not a lost key.
+        offload(atomic_file.create, path, secrets.token_hex(32) + "\n")
+        log.warning("created %s: no encrypted volume or secret can be read without it, so run `nova0 backup`", path)
     try:
-        if may_make and not path.exists():
-            offload(atomic_file.create, path, secrets.token_hex(32) + "\n")
-            log.warning("created %s: no encrypted volume or secret can be read without it, so run `nova0 backup`", path)
         return path.read_bytes()
     except OSError as error:
         raise _locked(f"{path}: {error.strerror}: restore it from a backup (docs/how-to/encrypt-volumes.md)") from None

@@ -36,6 +36,7 @@ from nova0.mesh.errors import MeshError
 from nova0.objects.errors import ImageUnusable, NoSpace, NoValidHost, Stale
 from nova0.objects.volume import Volume, VolumeKey
 from nova0.rpcapi.volume import VolumeAPI
+from nova0.system import atomic_file
 
 declare(
     [
@@ -210,6 +211,8 @@ def for_its_user(error: Exception, request_id: str) -> str:
         return error.message
     if isinstance(error, HostSilent):
         what = "The volume's host is unreachable."
+    elif atomic_file.is_full(error):
+        what = "The controller's disk is full."
     elif isinstance(error, NoSpace):
         what = "The volume's pool is full."
     elif isinstance(error, ImageUnusable):
