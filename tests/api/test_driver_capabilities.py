@@ -1,8 +1,15 @@
 """A cloud with different drivers places each server where it can run, and refuses unsupported actions at once."""
 
+from types import SimpleNamespace
+
 import pytest
+from msgspec.structs import replace
 from served import image_row
 
+from nova0.controller.db.compute_tables import HostRow, InstanceRow
+from nova0.controller.hosts import host_records
+from nova0.controller.scheduler.filters.driver_filter import DriverFilter
+from nova0.controller.scheduler.request import Request
 from tests.unit.host.lab import kill_host, start_host
 
 BOXES, REMOTE = (f"tests.unit.virt.simulated_drivers:{name}" for name in ("Boxes", "Remote"))
@@ -98,3 +105,13 @@ def test_hosts_report_standard_traits(compute, images):
     assert having("COMPUTE_IMAGE_TYPE_RAW") == {"lab1", "boxes", "both"}
     assert having("COMPUTE_VOLUME_ATTACH") == {"lab1", "both"}
     assert having("COMPUTE_IMAGE_TYPE_VMDK") == {"remote"}
+
+
+def test_a_host_without_snapshots_is_no_target_for_a_server_that_has_some(compute, images):
+    uuid = compute.boot("s", imageRef=images["box"])
+    request = compute.cloud.store.read(lambda: Request.of(InstanceRow.known("uuid", uuid)))
+    state = compute.cloud.store.read(lambda: host_records.state_of(HostRow.known("host", "boxes")))
+    for drivers in (state.drivers, ()):  # Release 0.1.0 reports no drivers.
+        host = SimpleNamespace(host="boxes", state=replace(state, drivers=drivers))
+        assert not DriverFilter().lack(host, request)[1]
+        assert "snapshots" in DriverFilter().lack(host, replace(request, has_snapshots=True))[1]

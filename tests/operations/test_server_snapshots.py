@@ -2,7 +2,10 @@
 
 import pytest
 
+from nova0.controller.db.compute_tables import HostRow
+from nova0.controller.db.store import Topic
 from nova0.host.operations import snapshots
+from nova0.objects.host import SERVICE_VERSION
 from tests.operations.cases import LIVE
 from tests.operations.client import HOST
 from tests.operations.test_boot_from_volume import backed, volumes_of
@@ -102,3 +105,41 @@ def test_a_guest_that_resumed_early_is_thawed(world):
         world.machines["lab1"].driver.unpause(server)
     world.wait_idle()
     assert world.outcome(asked)[0] == "failed" and not world.guests("lab1")[server]["frozen"]
+
+
+@pytest.mark.postgresql
+def test_the_status_follows_the_snapshots_of_the_volumes(world):
+    def delete_part(volume):
+        [(id,)] = world.sql("SELECT id FROM volume_snapshot WHERE volume_id = ?", volume)
+        assert world.request("DELETE", f"/volume/v3/snapshots/{id}").ok
+        world.wait_idle()
+        return world.snapshots(server)["one"]["status"]
+
+    server, data = backed(world), world.new_volume()
+    [root] = volumes_of(world, server)
+    attach(world, server, data)
+    done(world, world.take_snapshot(server, volumes=True))
+    assert delete_part(data) == "incomplete" and world.restore_snapshot(server).status == 409
+    done(world, world.restore_snapshot(server, volumes=False))
+    assert delete_part(root) == "lost" and "is lost" in str(world.restore_snapshot(server, volumes=False).body)
+
+
+def test_a_host_that_cannot_receive_snapshots_is_named_and_a_drain_keeps_the_volume_with_its_server(world):
+    server = world.boot(host="lab1")
+    attach(world, server, volume := world.new_volume())
+    done(world, world.take_snapshot(server))
+    [(place,)] = world.sql("SELECT host FROM volume WHERE id = ?", volume)
+    assert place == "lab1"
+    world.store.write(lambda: HostRow.update(service_version=5).where(HostRow.host != "lab1").execute())
+    try:
+        world.refused(server, "migrate", None, 409, "until these hosts are upgraded: lab2")
+        world.refused(server, "os-migrateLive", LIVE, 409, "until these hosts are upgraded: lab2")
+        drain = world.request("POST", "/nova0/v1/operations/drain", {"host": "lab1"}).json()["operation"]["id"]
+        world.wait_idle()
+        shown = world.request("GET", f"/nova0/v1/operations/{drain}").text
+        assert "are upgraded: lab2" in shown and "--restart" not in shown
+        assert "the volume stays with its server" in shown
+        assert world.sql("SELECT host FROM volume WHERE id = ?", volume) == [("lab1",)]
+    finally:
+        world.store.write(lambda: HostRow.update(service_version=SERVICE_VERSION, disabled=False).execute())
+        world.store.publish(Topic.HOSTS)

@@ -37,6 +37,7 @@ declare(
 )
 
 CREATING, AVAILABLE, LOST = "creating", "available", "lost"
+INCOMPLETE = "incomplete"  # The server can be restored only without its data volumes. This status is never stored.
 
 
 class Contents(msgspec.Struct, frozen=True, kw_only=True):
@@ -74,6 +75,18 @@ def of_server(uuid: str) -> list[ServerSnapshotRow]:
 def on_host(uuid: str) -> list[ServerSnapshotRow]:
     """Return the snapshots that have data on the server's host."""
     return [one for one in of_server(uuid) if one.status == AVAILABLE and one.contents.disks]
+
+
+def status_of(row: ServerSnapshotRow, server: InstanceRow) -> str:
+    """Return the status that follows from the snapshot's parts, any of which can be destroyed separately."""
+    if row.status != AVAILABLE:
+        return str(row.status)
+    parts = {volume_id: VolumeSnapshotRow.one("id", id) for volume_id, id in row.contents.volumes.items()}
+    intact = {id for id, part in parts.items() if part and part.status not in ("error", "deleting", "error_deleting")}
+    roots = {one.volume_id for one in attachments.of_server(server.uuid) if one.boot_index == 0 and not one.read_only}
+    if roots - intact or (row.contents.disks and not server.host):
+        return LOST
+    return INCOMPLETE if parts.keys() - intact else AVAILABLE
 
 
 def get(uuid: str, snapshot_id: str) -> ServerSnapshotRow:

@@ -56,6 +56,7 @@ class Request(ServerSpec, frozen=True, kw_only=True, dict=True, gc=True):
     group: Group | None = None
     needs: Needs = Needs()  # of its networks
     has_volumes: bool = False  # It is set for a server that moves, because volumes may have been attached later.
+    has_snapshots: bool = False  # The server's snapshots move with it.
 
     @classmethod
     def of(cls, row: InstanceRow, tried: tuple[str, ...] = ()) -> Request:
@@ -83,7 +84,7 @@ class Request(ServerSpec, frozen=True, kw_only=True, dict=True, gc=True):
             capabilities.vm_mode(self.image_properties),
             self.image.disk_format if self.image else "",
             bool(volumes or self.has_volumes),
-            capabilities.required(self),
+            capabilities.required(self) + (capabilities.Operation.SERVER_SNAPSHOTS,) * self.has_snapshots,
             bool(nodes.requested_class(takes.resources)) and not (takes.vcpus or takes.memory_mb or takes.disk_gb),
         )
 

@@ -20,6 +20,16 @@ UPDATE_METADATA = Rule(
 CONSOLES = Rule(task_states=ANY, lock_blocks=False, must_have_launched=False, must_have_host=True)
 
 
+class Outdated(Conflict):
+    """A feature needs a newer release on some hosts."""
+
+    def __init__(self, feature: str, hosts: list[str]) -> None:
+        super().__init__(
+            f"{feature} is unavailable until these hosts are upgraded: {', '.join(sorted(hosts)[:MOST_NAMED])}. See "
+            "`nova0 status`. Hosts that are forced down are ignored."
+        )
+
+
 def check(action: str, rule: Rule, row: InstanceRow, context: RequestContext) -> None:
     """Raises Conflict with Nova's text when what `action` names may not begin now."""
     if rule.lock_blocks and row.locked_by and not context.is_admin:
@@ -42,8 +52,5 @@ def all_hosts_have(service_version: int, feature: str) -> None:
     """Raises Conflict while a host that is not forced down has last reported less. An index finds them, so there is no
     cache of the least version to go stale."""
     rows = HostRow.select(HostRow.host).where(HostRow.service_version < service_version, ~HostRow.forced_down)
-    if old := sorted(row.host for row in rows.limit(MOST_NAMED)):
-        raise Conflict(
-            f"{feature} is unavailable until these hosts are upgraded: {', '.join(old)}. See `nova0 status`. Hosts "
-            "that are forced down are ignored."
-        )
+    if old := [row.host for row in rows.limit(MOST_NAMED)]:
+        raise Outdated(feature, old)

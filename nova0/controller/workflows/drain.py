@@ -10,7 +10,7 @@ from dataclasses import replace
 import msgspec
 
 from nova0.controller.caller import Caller
-from nova0.controller.compute import migrations
+from nova0.controller.compute import migrations, server_snapshots
 from nova0.controller.compute.service import server_actions
 from nova0.controller.compute.service import servers as server_service
 from nova0.controller.conductor.base import Done, Failed, RetryAfter
@@ -20,7 +20,8 @@ from nova0.controller.db.operation_tables import UNDER_WAY, OperationRow
 from nova0.controller.errors import ApiError, NotFound
 from nova0.controller.hosts import balancers
 from nova0.controller.servers import instances
-from nova0.controller.volume import work
+from nova0.controller.servers.preconditions import Outdated
+from nova0.controller.volume import attachments, work
 from nova0.controller.volume.scheduler import takeover
 from nova0.controller.volume.service import volume_actions
 from nova0.controller.volume.tables import VolumeRow
@@ -149,7 +150,8 @@ class Drain(Workflow[DrainState]):
         try:
             self._start(server_actions.live_migrate, id)
         except (ApiError, Failed) as error:
-            if not may_restart:
+            has_snapshots = self.context.store.read(lambda: server_snapshots.on_host(id))
+            if not may_restart or (has_snapshots and isinstance(error, Outdated)):  # A restart would not help.
                 raise
             if not self.state.restart:
                 raise Failed(
@@ -180,9 +182,16 @@ class Drain(Workflow[DrainState]):
             )
         if volume.lun:
             self.write(lambda: self._hand_over((self.state.label, str(volume.backend))))
+        elif names := self.context.store.read(lambda: self._remaining_users(id)):
+            raise Failed(f"the volume stays with its server {names[0]}, which was not moved")
         else:
             self._start(volume_actions.migrate, id)
         return None
+
+    def _remaining_users(self, volume_id: str) -> list[str]:
+        """In a transaction, return the names of the volume's servers that are still on the drained host."""
+        servers = (InstanceRow.one("uuid", one.server_id) for one in attachments.of_volume(volume_id) if one.server_id)
+        return [one.name for one in servers if one and one.host == self.state.label and one.deleted_at is None]
 
     def _advance_balancer(self, id: str) -> Outcome:
         alive = self.context.liveness.alive()

@@ -27,6 +27,7 @@ const resourceLabels = () => ({
   active: [t("Available"), "good"],
   available: [t("Available"), "good"],
   "in-use": [t("Attached"), "accent"],
+  incomplete: [t("Incomplete"), "bad"],
   lost: [t("Lost"), "bad"],
   queued: [t("No data"), "idle"],
   deactivated: [t("Deactivated"), "idle"],

@@ -142,6 +142,7 @@ class LiveMigrate(Move[LiveMigrateState]):
         cls.check_host(host)
         if host == row.host:
             raise BadRequest(f"host: the server is on {host} already.")
+        cls.check_snapshot_targets(row, host)
         return cls.recorded(row, context, "live-migration", row.spec.flavor) | {
             "host": host,
             "forced": forced,

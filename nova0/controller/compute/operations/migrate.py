@@ -29,4 +29,5 @@ class Migrate(Resize):
         cls.check_host(host)
         if host == row.host:
             raise BadRequest(f"host: the server is on {host} already.")
+        cls.check_snapshot_targets(row, host)
         return cls.recorded(row, context, "migration", row.spec.flavor) | {"host": host, "avoid": [row.host]}

@@ -21,10 +21,13 @@ from nova0.controller.image import catalogue
 from nova0.controller.network import facade as networks
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.request import Request
+from nova0.controller.servers import preconditions
 from nova0.mesh.errors import FileIncomplete
 from nova0.objects.errors import NoValidHost
 from nova0.objects.flavor import Flavor
 from nova0.objects.instance import storage_of
+
+SNAPSHOTS_SERVICE_VERSION = 6  # Release 0.2.0 reports 5, and cannot receive snapshots.
 
 
 class MoveState(ReplacementState):
@@ -68,6 +71,16 @@ class Move(Replacement[MoveStateT]):
         if host is not None and HostRow.one("host", host) is None:
             raise BadRequest(f"Compute host {host} could not be found.")
 
+    @staticmethod
+    def check_snapshot_targets(row: InstanceRow, host: str | None) -> None:
+        """Raise Outdated if the server has snapshots that `host`, or else every other host, is too old to receive."""
+        if not server_snapshots.on_host(row.uuid):
+            return
+        wanted = ("host = ?", host) if host else ("host != ? AND NOT (disabled OR forced_down)", row.host)
+        targets = HostRow.where(*wanted, names=("host", "service_version"))
+        if targets and all(one.service_version < SNAPSHOTS_SERVICE_VERSION for one in targets):
+            raise preconditions.Outdated("Moving a server with snapshots", [one.host for one in targets])
+
     @classmethod
     def recorded(cls, row: InstanceRow, context: RequestContext, migration_type: str, flavor: Flavor) -> dict[str, Any]:
         """Write the migration's row; the operation's data. Raises Forbidden, Conflict."""
@@ -94,7 +107,10 @@ class Move(Replacement[MoveStateT]):
             row = InstanceRow.known("uuid", self.uuid)
             self.changes(row, self.state)
             forced = wanted if self.state.forced else None
-            return replace(Request.of(row, tried=avoid), forced_host=forced, wanted_host=wanted)
+            has_snapshots = "copy_snapshots" in self.steps and bool(self.state.snapshots)
+            return replace(
+                Request.of(row, tried=avoid), forced_host=forced, wanted_host=wanted, has_snapshots=has_snapshots
+            )
 
         request = self.context.store.read(asked)
         try:

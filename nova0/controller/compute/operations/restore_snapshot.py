@@ -40,12 +40,12 @@ class RestoreSnapshot(InPlaceRestore[RestoreSnapshotState]):
     @classmethod
     def accept(cls, row: InstanceRow, context: RequestContext, body: Any) -> dict[str, Any]:
         snapshot = server_snapshots.get(row.uuid, body["id"])
-        if snapshot.status != server_snapshots.AVAILABLE:
-            raise Conflict(f"Snapshot {snapshot.name} is {snapshot.status}, so it cannot be restored.")
         attached, volumes = attachments.of_server(row.uuid), snapshot.contents.volumes
         roots = {one.volume_id for one in attached if one.boot_index == 0 and not one.read_only}
         if roots - volumes.keys():
             raise Conflict(f"The server's root volume was replaced after snapshot {snapshot.name} was taken.")
+        if (status := server_snapshots.status_of(snapshot, row)) in (server_snapshots.CREATING, server_snapshots.LOST):
+            raise Conflict(f"Snapshot {snapshot.name} is {status}, so it cannot be restored.")
         volumes = {id: part for id, part in volumes.items() if body["volumes"] or id in roots}
         revertible(row.uuid, volumes)
         keeps_data = any(not one.read_only and one.volume_id not in volumes for one in attached)

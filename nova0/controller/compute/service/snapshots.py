@@ -13,7 +13,14 @@ from nova0.controller.servers import instances, server_actions
 
 @service_call("compute GET /servers/{id}/snapshots", needs="reader", resource="server")
 def of_server(caller: Caller, server_id: str) -> list[ServerSnapshotRow]:
-    return caller.store.read(lambda: server_snapshots.of_server(instances.get(server_id, caller.context).uuid))
+    def read() -> list[ServerSnapshotRow]:
+        server = instances.get(server_id, caller.context)
+        rows = server_snapshots.of_server(server.uuid)
+        for row in rows:
+            row.status = server_snapshots.status_of(row, server)
+        return rows
+
+    return caller.store.read(read)
 
 
 @service_call("compute POST /servers/{id}/snapshots", needs="member", resource="server")

@@ -29,7 +29,7 @@ class DriverFilter(Filter):
         if elsewhere := [one.name for one in request.shares if one.host != host.host]:
             return 0, f"{host.host} does not have the share {elsewhere[0]}"
         if not host.state.drivers:  # Release 0.1.0 reports no capabilities.
-            return 0, ""
+            return 0, f"{host.host} needs an upgrade to receive snapshots" if request.has_snapshots else ""
         needs = request.driver_needs
         if (driver := serving(host.state.drivers, needs.vm_mode)) is None:
             return 0, f"{host.host} does not run {mode_name(needs.vm_mode)}: add a driver to its compute_driver"

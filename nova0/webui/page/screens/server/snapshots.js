@@ -34,7 +34,7 @@ function restore(server, snapshot) {
     text: html`<p>${t("{server} returns to the snapshot {name} of {time}. Data that no snapshot has will be lost.", { server: server.name, name: snapshot.name, time: time(snapshot.created_at) })}</p>
       <p>${t("The server keeps its addresses, rules and snapshots. A running server is restarted.")}</p>
       ${count > 0 && html`<p class="note">${t("Attached volumes that are not in the snapshot and stay unchanged: {count}", { count })}</p>`}`,
-    fields: [snapshot.volumes.length > 0 && { name: "volumes", label: t("Also restore the volumes"), type: "checkbox", initial: true, hint: t("The root disk is always restored.") }],
+    fields: [snapshot.status === "available" && snapshot.volumes.length > 0 && { name: "volumes", label: t("Also restore the volumes"), type: "checkbox", initial: true, hint: t("The root disk is always restored.") }],
     confirm: t("Restore"),
     danger: true,
     run: ({ volumes }) => nova0.post(`${pathOf(server)}/${snapshot.id}/restore`, { volumes: Boolean(volumes) }),
@@ -52,7 +52,7 @@ export function Snapshots({ server }) {
     { title: t("Volumes"), class: "wide", cell: (one) => one.volumes.length },
     timeColumn(t("Created"), (one) => one.created_at),
     may("member") && buttonsColumn((one) => [
-      one.status === "available" && mayChange && [t("Restore"), () => restore(server, one), "destructive"],
+      ["available", "incomplete"].includes(one.status) && mayChange && [t("Restore"), () => restore(server, one), "destructive"],
       mayChange && [t("Delete"), () => remove(one), "destructive"],
     ]),
   ];
@@ -60,6 +60,7 @@ export function Snapshots({ server }) {
   return html`<${Card} title=${t("Snapshots")} icon="backups" actions=${actions}>
     <small>${t("A snapshot is stored with the server's disks, and is deleted with the server. It is not a backup.")}</small>
     ${loaded(state, (rows) => html`<${Table} brief label=${t("Snapshots")} columns=${columns} rows=${rows} empty=${{ title: t("No snapshots yet.") }} />
-      ${rows.some((one) => one.status === "lost") && html`<p class="note">${t("The data of a lost snapshot is no longer on the server's host, so it cannot be restored.")}</p>`}`)}
+      ${rows.some((one) => one.status === "lost") && html`<p class="note">${t("The data of a lost snapshot is no longer on the server's host, so it cannot be restored.")}</p>`}
+      ${rows.some((one) => one.status === "incomplete") && html`<p class="note">${t("An incomplete snapshot has lost the data of a volume, so it restores only the server's own disks.")}</p>`}`)}
   <//>`;
 }
