@@ -4,7 +4,9 @@ import json
 
 import pytest
 
-from nova0.controller.balancer import reports
+from nova0.controller.auth.expiry import EXPIRES_AT
+from nova0.controller.balancer import expiry, host_views, reports
+from nova0.controller.db.identity_tables import ProjectRow
 from nova0.controller.hosts import balancers as takeover
 from nova0.objects.network.balancers import BalancerState, Statistics
 from tests.operations import balancers
@@ -40,6 +42,22 @@ def test_the_operating_status_comes_from_the_health_checks_of_its_own_host(api):
     report(api, made, "another", error="forged")
     report(api, made, revision=1, healthy=dict.fromkeys(ids, False))
     assert api.show(made)["operating_status"] == "ONLINE"
+
+
+def test_the_host_runs_no_listener_while_the_project_is_expired(api):
+    def listeners_until(moment):
+        extra = {EXPIRES_AT: moment} if moment else {}
+        world.store.write(lambda: ProjectRow.change({"id": made["project_id"]}, extra=extra))
+        expiry.follow(world.store, world.controller_dir)
+        [(host, revision)] = world.sql("SELECT host, revision FROM balancer WHERE id = ?", made["id"])
+        wait_until(lambda: world.sql("SELECT applied FROM balancer WHERE id = ?", made["id"]) == [(revision,)])
+        return world.store.read(lambda: host_views.view(host, made["id"], world.controller_dir)).listeners
+
+    world, made = api.world, api.create()
+    try:
+        assert not listeners_until("2020-01-01T00:00:00Z")
+    finally:
+        assert listeners_until("")
 
 
 def test_a_failed_load_balancer_shows_the_cause_and_can_be_fixed(api, admin):

@@ -37,8 +37,10 @@ def view(host: str, id: str, state_dir: Path) -> BalancerView | None:
         "port_ids": sorted((one.id for one in balancer_ports.of(id)), key=lambda one: one != row.vip_port_id),
         "vips": tree.vips,
         "host_addresses": sorted(addresses.host_addresses()),
-        "listeners": [_listener(tree, one, pem) for one in tree.enabled(row, LISTENER)],
-        "pools": [_pool(tree, one, pem) for one in tree.all(POOL) if row.settings["admin_state_up"]],
+        "listeners": [_listener(tree, one, pem) for one in tree.enabled(row, LISTENER) if not row.is_suspended],
+        "pools": [
+            _pool(tree, one, pem) for one in tree.all(POOL) if row.settings["admin_state_up"] and not row.is_suspended
+        ],
     }
     try:
         return msgspec.convert(values, BalancerView)

@@ -43,7 +43,7 @@ def issues(services: Services) -> list[Issue]:
 
 def _operating(tree: Tree, node: Node) -> str:
     row = tree.row
-    is_enabled = node.settings["admin_state_up"] and row.settings["admin_state_up"]
+    is_enabled = node.settings["admin_state_up"] and row.settings["admin_state_up"] and not row.is_suspended
     if not (is_enabled and row.applied) or provisioning(tree, node) == "PENDING_CREATE":
         return "OFFLINE"
     if row.stranded or (row.fault and node is row):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from peewee import CharField, CompositeKey, FloatField, IntegerField, TextField
+from peewee import BooleanField, CharField, CompositeKey, FloatField, IntegerField, TextField
 
 from nova0.controller.db.base_table import JsonField, Table, new_id, now
 from nova0.controller.db.changes.publication import Publication
@@ -28,6 +28,7 @@ class BalancerRow(Table):
     statistics = JsonField(default=dict)  # These also include what earlier hosts counted.
     created_at = FloatField(default=now)
     updated_at = FloatField(default=now)
+    is_suspended = BooleanField(default=False)  # Its project has expired, so its host runs no listener.
 
     publishes = (Publication("balancers"),)
 

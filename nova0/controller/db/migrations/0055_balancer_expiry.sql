@@ -1,0 +1,1 @@
+ALTER TABLE "balancer" ADD COLUMN "is_suspended" BOOLEAN NOT NULL DEFAULT FALSE;
