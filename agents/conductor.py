@@ -420,7 +420,7 @@ class ConductorAgent(ConductorAPI):
 
     @every(300)
     def forget_evicted_hosts(self) -> None:
-        """Hosts that were evicted go from the lists once they have no servers."""
+        """Withdraw the shares of evicted hosts, and remove those hosts from the lists once they have no servers."""
         try:
             for host in departure.forget_evicted(self.store, self.controller.bus.evicted_hosts()):
                 log.info("removed evicted host %s, which has no servers left", host)

@@ -148,3 +148,24 @@ def test_adopted_servers_and_volumes_keep_what_only_the_database_knew(cloud, tmp
     assert error_of(ec2.terminate_instances, InstanceIds=[instance]) == "OperationNotPermitted"
     assert account.run(**wanted)["InstanceId"] == instance
     assert not (machine.state / "adoptable.json").exists()
+
+
+def test_a_newer_volume_snapshot_is_named_and_adopted(cloud, tmp_path):
+    machine, admin = cloud.machine, cloud.admin
+
+    def create(kind, **values):
+        id = admin.post("block-storage", f"/{kind}s", {kind: values})[kind]["id"]
+        wait_until(lambda: admin.get("block-storage", f"/{kind}s/{id}")[kind]["status"] == "available")
+        return id
+
+    volume = create("volume", size=1)
+    machine.run("backup", "--no-images", str(tmp_path / "n.tar"))
+    snapshot = create("snapshot", volume_id=volume, name="newer")
+    restored = machine.run("restore", str(tmp_path / "n.tar"), "--yes").stdout
+    assert f"- project admin, volume snapshots: newer ({snapshot})" in restored
+    assert snapshot in machine.run("store", "accept").stdout and snapshot not in str(
+        admin.get("block-storage", "/snapshots")
+    )
+    machine.run("store", "accept", "--adopt")
+    assert admin.get("block-storage", f"/snapshots/{snapshot}")["snapshot"]["name"] == f"adopted-{snapshot}"
+    create("volume", size=1, snapshot_id=snapshot)

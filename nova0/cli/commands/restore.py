@@ -3,7 +3,8 @@
 Without --disks, --server or --volume, the command restores the controller, on the same or a new machine. It verifies
 the backup and asks for confirmation. The replaced database is kept as a file, missing images and keys are added, and a
 running controller is restarted while guests keep running. Credentials and roles that were revoked after the backup stay
-revoked if the replaced database is readable, and resources whose data is missing are named.
+revoked if the replaced database is readable, and the command names the newer resources that disappear, and the
+resources whose data is missing.
 
 With one of these options, it restores data from a directory written by `nova0 backup --all`. Only --replace overwrites
 an existing server and its volumes (docs/how-to/restore.md).
@@ -40,11 +41,13 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     from pathlib import Path
 
+    import msgspec
+
     from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
     from nova0.cli.output import say, show_json
     from nova0.cli.store import data_files, restoring
-    from nova0.controller.recovery import archive
+    from nova0.controller.recovery import archive, discarded
 
     only_disks = args.disks or args.server is not None or args.volume is not None
     if args.revive_access and (only_disks or args.keep_store):
@@ -65,12 +68,17 @@ def run(args: argparse.Namespace) -> int:
         revive_access=args.revive_access,
     )
     if args.json:
+        done["discarded"] = msgspec.to_builtins(done["discarded"])
         show_json(done | {"missing_data": [one.as_json() for one in done["missing_data"]]})
         return 0
     what = "keys and images" if args.keep_store else f"{done['rows']} rows"
     print(f"restored {what} from the backup of {done['made']}")
     if done["replaced_store"]:
         print(f"the previous database was saved as {done['replaced_store']}")
+    if done["discarded"]:
+        say("these resources are newer than the backup, and only the previous database has them:")
+    for line in discarded.describe(done["discarded"]):
+        say(f"- {line}")
     if done["revoked"]:
         say("these changes were made after the backup and remain in effect (--revive-access undoes them too):")
     for line in done["revoked"]:

@@ -21,12 +21,12 @@ from nova0.controller.db import witness
 from nova0.controller.db.migrations import runner
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.store import StoreDamaged
-from nova0.controller.recovery import adoption, archive, lineage, lost_snapshots, revocations
+from nova0.controller.recovery import adoption, archive, discarded, lineage, lost_snapshots, revocations
 
 
 @dataclass
 class CarryOver:
-    """`scratch` has the unpacked backup, which is from `made_at`. `run` sets the last three fields."""
+    """`scratch` has the unpacked backup, which is from `made_at`. `run` sets the last four fields."""
 
     scratch: Path
     state_path: Path
@@ -35,6 +35,7 @@ class CarryOver:
     newer_objects: list[str] = field(default_factory=list)
     revoked: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
+    newer_resources: list[discarded.Discarded] = field(default_factory=list)
 
     def run(self, replaced_file: Path | None) -> None:
         """Only warn if the replaced database is absent, unreadable or of another cloud. Raises Failure or OSError."""
@@ -55,6 +56,7 @@ class CarryOver:
                     one.resource.name for one in lost if one.index.keep_newer(one.resource, replaced, self.state_path)
                 ]
                 adoption.update(self.state_path, adoption.collect(replaced))
+                newer_resources = discarded.find(replaced, backup)
                 is_later = lineage.descends_from_backup(replaced, self.made_at)
                 if is_later and not self.revive_access:
                     revoked, warnings = revocations.carry_over(replaced), revocations.shared_again(replaced)
@@ -63,6 +65,7 @@ class CarryOver:
         except (msgspec.MsgspecError, ValueError, peewee.PeeweeException, StoreDamaged) as error:
             raise _Unusable(f"the replaced database cannot be read ({error})") from error
         self.newer_objects, self.revoked, self.warnings = newer_objects, revoked, warnings
+        self.newer_resources = newer_resources
         if self.revive_access:
             self._warn("--revive-access was given")
         elif not is_later:

@@ -54,7 +54,7 @@ def restore(
 ) -> dict[str, Any]:
     """Restore the controller from a tar file, or from a backup in a repository.
 
-    Return what `--json` prints, with objects in `missing_data`. Raise Failure or OSError."""
+    Return what `--json` prints, with objects in `missing_data` and `discarded`. Raise Failure or OSError."""
     if file.is_dir() or backup:
         unpack = partial(unpack_controller, Repository(file), backup)
     elif file.is_file():
@@ -117,6 +117,7 @@ def restore(
         "images_elsewhere": elsewhere,
         "missing_data": lost,
         "newer_objects": carry_over.newer_objects,
+        "discarded": carry_over.newer_resources,
         "revoked": carry_over.revoked,
         "warnings": carry_over.warnings,
         "next": steps,

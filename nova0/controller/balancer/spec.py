@@ -1,6 +1,18 @@
 """Declares the load balancer service."""
 
-from nova0.controller.specs.model import Api, Catalog, Cells, Check, Events, Mount, Owned, Quota, ServiceSpec
+from nova0.controller.specs.model import (
+    Api,
+    Catalog,
+    Cells,
+    Check,
+    Events,
+    Every,
+    Expiry,
+    Mount,
+    Owned,
+    Quota,
+    ServiceSpec,
+)
 
 SPEC = ServiceSpec(
     name="balancer",
@@ -27,6 +39,7 @@ SPEC = ServiceSpec(
         *(Quota(f"lb_{kind}", -1) for kind in ("listener", "pool", "member", "healthmonitor", "l7policy", "l7rule")),
     ),
     events=(Events("balancers"),),
+    periodic=(Every(15, "balancer.expiry:follow"),),
     checks=(Check("balancers", "balancer.statuses:issues"),),
     hooks={
         "balancer_revisions": "balancer.host_views:revisions",
@@ -38,7 +51,10 @@ SPEC = ServiceSpec(
         "balancer_drain": "balancer.placement:drain",
     },
     cells=Cells.PER_SITE,
-    owned=(Owned("load balancers", "balancer", "balancer.service:purge", quota="lb_loadbalancer"),),
+    owned=(Owned("load balancers", "balancer", "balancer.service:purge", quota="lb_loadbalancer", title="NULL"),),
     sealed=("balancer_certificate",),
     parts=("balancer_part",),
+    plain="balancer balancer_certificate balancer_part balancer_profile",
+    outlive_hosts=("balancer",),  # A stranded load balancer names its last host until another one can run it.
+    without_login={"load balancers": Expiry.STOPS},
 )

@@ -20,4 +20,5 @@ SPEC = ServiceSpec(
     },
     parts=("cell_copy",),
     checks=(Check("cells", "cells.status:unreachable"),),
+    plain="cell cell_copy parent_request",
 )

@@ -89,3 +89,11 @@ def obstacle(share: Share, uuid: str) -> str:
         return "is on a host that is fenced or has left the cluster"
     others = [one.name for one in servers_with(row) if one.uuid != uuid] if share.kind == USB else []
     return f"is attached to server {others[0]}" if others else ""
+
+
+def withdraw(row: ShareRow) -> None:
+    """Delete a share and its attachments without calling its host, which is gone or has already detached it."""
+    for server in servers_with(row):
+        kept = tuple(one for one in server.spec.shares if one.id != row.id)
+        InstanceRow.change({"uuid": server.uuid}, spec=replace(server.spec, shares=kept))
+    row.delete_instance()

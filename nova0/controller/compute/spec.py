@@ -6,6 +6,7 @@ from nova0.controller.specs.model import (
     Cells,
     Dependent,
     Events,
+    Expiry,
     Mount,
     Omitted,
     Owned,
@@ -133,4 +134,10 @@ SPEC = ServiceSpec(
         "release_project": "compute.purge:release_project",
         "release_user": "compute.purge:release_user",
     },
+    grants="console_token host_share keypair",
+    plain="aggregate backup_plan claim flavor host instance instance_action instance_action_event instance_fault "
+    "kept_copy launch_profile migration past_instance quota server_group server_snapshot shelved_firmware "
+    "start_permission user_quota",
+    outlive_hosts=("instance", "instance_action_event", "instance_fault", "migration"),
+    without_login={"servers": Expiry.STOPS},
 )

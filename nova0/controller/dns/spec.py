@@ -1,6 +1,18 @@
 """Declares the DNS service."""
 
-from nova0.controller.specs.model import Api, Catalog, Check, Dependent, Events, Every, Mount, Owned, Quota, ServiceSpec
+from nova0.controller.specs.model import (
+    Api,
+    Catalog,
+    Check,
+    Dependent,
+    Events,
+    Every,
+    Expiry,
+    Mount,
+    Owned,
+    Quota,
+    ServiceSpec,
+)
 
 SPEC = ServiceSpec(
     name="dns",
@@ -41,4 +53,7 @@ SPEC = ServiceSpec(
         "release_project": "dns.shares:release_project",
         "carry_over_revocations": "dns.revocations:carry_over",
     },
+    grants="dns_share dns_tsig_key",
+    plain="dns_recordset dns_task dns_tld dns_zone",
+    without_login={"DNS zones": Expiry.REMAINS},
 )

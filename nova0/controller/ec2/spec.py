@@ -16,4 +16,5 @@ SPEC = ServiceSpec(
         "refers_to_spare": "ec2.server_records:exist",
     },
     dependents=(Dependent("ec2_record", on_reset=True),),
+    plain="ec2_record",
 )

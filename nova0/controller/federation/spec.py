@@ -18,4 +18,6 @@ SPEC = ServiceSpec(
         "release_domain": "federation.providers:release_domain",
         "carry_over_revocations": "federation.revocations:carry_over",
     },
+    grants="federation_protocol group_class identity_provider",
+    plain="external_account federation_mapping own_project",
 )

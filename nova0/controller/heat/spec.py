@@ -17,10 +17,13 @@ SPEC = ServiceSpec(
             "heat_stack",
             "heat.service:purge",
             live="NOT is_purged",
+            title="NULL",
             lingering="EXISTS (SELECT 1 FROM heat_addon WHERE status = 'running')",
             order="id",
         ),
     ),
     checks=(Check("heat", "heat.service:issues"),),
     hooks={"release_project": "heat.accounts:release_project"},
+    plain="heat_addon heat_block heat_stack",
+    without_login={},
 )

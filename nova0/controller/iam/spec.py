@@ -12,4 +12,5 @@ SPEC = ServiceSpec(
     periodic=(Every(3600, "iam.associations:sweep"),),
     hooks={"carry_over_revocations": "iam.revocations:carry_over"},
     dependents=(Dependent("iam_entity", on_reset=True),),
+    grants="iam_entity",
 )

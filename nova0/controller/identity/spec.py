@@ -33,4 +33,7 @@ SPEC = ServiceSpec(
         Dependent("role_assignment", "target_id"),
         Dependent("unified_limit", "owner_id"),
     ),
+    grants="application_credential credential domain group_membership project role_assignment role_implication "
+    "trust user",
+    plain="access_rule catalog_service endpoint region revoked_token role unified_limit user_group",
 )

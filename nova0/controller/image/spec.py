@@ -62,4 +62,7 @@ SPEC = ServiceSpec(
         "purge_obstacles": "image.purge:obstacles",
         "release_project": "image.catalogue:delete_empty",
     },
+    grants="image image_member",
+    plain="image_removal image_task metadef_namespace",
+    without_login={},
 )

@@ -1,6 +1,17 @@
 """Declares the network service."""
 
-from nova0.controller.specs.model import Api, Catalog, Cells, Dependent, Events, Mount, Owned, Quota, ServiceSpec
+from nova0.controller.specs.model import (
+    Api,
+    Catalog,
+    Cells,
+    Dependent,
+    Events,
+    Expiry,
+    Mount,
+    Owned,
+    Quota,
+    ServiceSpec,
+)
 
 SPEC = ServiceSpec(
     name="network",
@@ -48,8 +59,8 @@ SPEC = ServiceSpec(
     },
     cells=Cells.PER_SITE,
     owned=(
-        Owned("VPNs", "vpn", "network.service.vpns:delete"),
-        Owned("floating IPs", "floating_ip", "network.purge:delete_floating_ip", quota="floatingip"),
+        Owned("VPNs", "vpn", "network.service.vpns:delete", title="NULL"),
+        Owned("floating IPs", "floating_ip", "network.purge:delete_floating_ip", quota="floatingip", title="NULL"),
         Owned("routers", "router", "network.purge:delete_router", quota="router", automatic="auto_allocated"),
         Owned(
             "ports",
@@ -85,8 +96,20 @@ SPEC = ServiceSpec(
         ),
         Owned("address groups", "address_group", "network.service.address_groups:delete", quota="address_group"),
         Owned("QoS policies", "qos_policy", "network.service.qos_policies:delete"),
-        Owned("RBAC policies", "rbac_policy", "network.service.rbac_policies:delete", quota="rbac_policy", order="id"),
+        Owned(
+            "RBAC policies",
+            "rbac_policy",
+            "network.service.rbac_policies:delete",
+            quota="rbac_policy",
+            order="id",
+            title="NULL",
+        ),
     ),
     dependents=(Dependent("security_group"), Dependent("rbac_policy", "target_tenant")),
     parts=("security_group_rule", "port_forwarding", "exposed_port"),
+    grants="rbac_policy vpn_client",
+    plain="address_group default_security_group_rule exposed_port fixed_address floating_ip lan_name network "
+    "network_agent port port_binding port_forwarding qos_policy router router_candidate router_interface "
+    "security_group security_group_rule subnet subnet_pool vpn",
+    without_login={"VPNs": Expiry.REMAINS, "floating IPs": Expiry.REMAINS},
 )

@@ -12,4 +12,6 @@ SPEC = ServiceSpec(
         "carry_over_revocations": "pki.revocations:carry_over",
     },
     dependents=(Dependent("certificate_authority"), Dependent("certificate")),
+    grants="certificate",
+    plain="certificate_authority",
 )

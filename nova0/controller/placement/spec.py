@@ -24,4 +24,5 @@ SPEC = ServiceSpec(
     catalog=(Catalog("placement", "placement", "/placement"),),
     tables=("db.placement_tables",),
     history=("consumer",),  # Its project is any text that the writer of the allocations has chosen.
+    plain="allocation consumer custom_name resource_provider",
 )

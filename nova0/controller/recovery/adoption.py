@@ -21,7 +21,7 @@ from nova0.controller.db.sql.connection import Connection
 from nova0.controller.network.exposure import ExposedPortRow
 from nova0.controller.servers.instances import is_spare
 from nova0.controller.volume.encryption import keys
-from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow, VolumeSnapshotRow
+from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
 from nova0.objects.server_spec import ServerSpec
 from nova0.system import atomic_file
 
@@ -44,7 +44,6 @@ UNKNOWN = {
         "metadata",
         "read-only flag",
         "origin",
-        "snapshots",
         "backup plans",
         "EC2 tags and client token",
     ],
@@ -150,14 +149,10 @@ def _of_server(row: InstanceRow, records: dict[tuple[str, str], list[dict[str, A
 def _of_volume(row: VolumeRow, records: dict[tuple[str, str], list[dict[str, Any]]]) -> Details:
     from nova0.controller.ec2 import kinds
 
-    lost = {
-        "snapshots": VolumeSnapshotRow.where("volume_id = ?", row.id),
-        "backup plans": BackupPlanRow.where("volume_id = ?", row.id),
-    }
     return Details(
         project_id=row.project_id,
         columns={name: getattr(row, name) for name in VOLUME_COLUMNS},
         ec2_records=records.get((row.project_id, kinds.VOLUME.id_of(row.id)), []),
-        lost=[name for name, rows in lost.items() if rows],
+        lost=["backup plans"] if BackupPlanRow.where("volume_id = ?", row.id) else [],
         wrapped_key=keys.wrapped(row.key_id) if row.key_id else None,
     )

@@ -1,4 +1,4 @@
-"""Finds the volume snapshots that a restored database lists, but that no longer exist."""
+"""Compares the volume snapshots of a restored database with those that the hosts have."""
 
 from __future__ import annotations
 
@@ -14,10 +14,12 @@ from nova0.controller.recovery.differences import Finding
 from nova0.controller.recovery.inventory import Inventory
 from nova0.controller.servers import block_devices
 from nova0.controller.volume import work
-from nova0.controller.volume.tables import VolumeSnapshotRow
+from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 from nova0.mesh.errors import MeshError, UnknownMethod
 from nova0.objects.recovery import Difference
 from nova0.rpcapi.volume import VolumeAPI
+
+_INHERITED = ("project_id", "user_id", "size_gb", "bootable", "image_properties")
 
 
 def mark(replaced: Connection) -> list[str]:
@@ -36,28 +38,33 @@ def mark(replaced: Connection) -> list[str]:
 
 
 def find(context: OperationContext, inventory: Inventory, missing_volumes: Collection[str]) -> list[Finding]:
-    """Ask the hosts of all volumes that have snapshots, and return a finding for each snapshot that none of them has.
+    """Return a finding for each snapshot that no host has, and for each one that only a host has.
 
     The snapshots of a missing volume keep their status, because a fenced host may return with that volume."""
-    by_volume = defaultdict(list)
-    for row in context.store.read(lambda: VolumeSnapshotRow.where("status IN ('available', 'error') ORDER BY id")):
+    by_volume: dict[str, list[VolumeSnapshotRow]] = defaultdict(list, {id: [] for id in inventory.volumes})
+    stored = context.store.read(lambda: VolumeSnapshotRow.where("TRUE ORDER BY id"))
+    for row in (row for row in stored if row.status in ("available", "error")):
         by_volume[row.volume_id].append(row)
-    images, found = context.store.read(_images_by_snapshot), []
+    images, found, known = context.store.read(_images_by_snapshot), [], {row.id for row in stored}
     for volume_id, rows in by_volume.items():
         copies = inventory.volumes.get(volume_id, [])
         if not copies and volume_id not in missing_volumes:
             continue  # The comparison already names the host that has not answered.
-        absent, failure = {row.id for row in rows}, ""
+        present, failure = set(), ""
         for host, copy in copies:
             try:
-                absent -= set(context.bus.stub(VolumeAPI, host).snapshots(copy.volume))
+                present |= set(context.bus.stub(VolumeAPI, host).snapshots(copy.volume))
             except UnknownMethod:
                 failure = f"{host} runs an older release of nova0, so upgrade it"
             except MeshError as error:
                 failure = error.message
         if context.store.read(partial(inventory.is_busy, volume_id)):
             continue
-        for row in (row for row in rows if row.id in absent):
+        for id in sorted(present - known):
+            detail, lost = f"of volume {volume_id} is newer than the database", ["name", "time", "metadata"]
+            new = Difference(kind="snapshot", id=id, name=f"adopted-{id}", state="new", detail=detail, lost=lost)
+            found.append(Finding(new, partial(_adopt, inventory, volume_id, id), is_optional=True))
+        for row in (row for row in rows if row.id not in present):
             shown = partial(Difference, kind="snapshot", id=row.id, name=row.name or "")
             if failure:
                 found.append(Finding(shown(state="unreachable", detail=f"was not compared: {failure}")))
@@ -68,6 +75,18 @@ def find(context: OperationContext, inventory: Inventory, missing_volumes: Colle
             update = partial(_set_error, inventory, row.id) if copies and row.status == "available" else None
             found.append(Finding(shown(state="missing", detail=detail), update))
     return found
+
+
+def _adopt(inventory: Inventory, volume_id: str, id: str) -> list[str]:
+    """Add a snapshot with the current size and image properties of its volume."""
+    volume = VolumeRow.one("id", volume_id)
+    if volume is None or inventory.is_busy(volume_id) or VolumeSnapshotRow.one("id", id):
+        raise Conflict("Its volume is busy or was not adopted. Run the command again.")
+    inherited = {name: getattr(volume, name) for name in _INHERITED}
+    VolumeSnapshotRow.create(
+        id=id, volume_id=volume_id, name=f"adopted-{id}", status="available", progress="100%", **inherited
+    )
+    return []
 
 
 def _set_error(inventory: Inventory, id: str) -> list[str]:

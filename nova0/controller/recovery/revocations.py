@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 from nova0.controller.auth import expiry
 from nova0.controller.cells import topology
 from nova0.controller.cells.child.access import INVITATION_FACT
+from nova0.controller.compute import shares
 from nova0.controller.compute.consoles.tokens import ConsoleTokenRow
 from nova0.controller.db.base_table import Table, new_id
 from nova0.controller.db.compute_tables import KeypairRow
@@ -42,7 +43,8 @@ CARRY_OVER: Hook[[Comparison], Iterator[str]] = Hook("carry_over_revocations")
 KINDS = (
     "passwords, users, projects, expiry times, roles, tokens, EC2 keys, application credentials, trusts, key pairs, "
     "certificates, VPN clients, a parent cloud's link, shared images, volume transfers, the ACLs of secrets, "
-    "identity providers with their rules, shared DNS zones, TSIG keys, and public S3 ACLs"
+    "identity providers with their rules, shared directories and USB devices, "
+    "shared DNS zones, TSIG keys, and public S3 ACLs"
 )
 _LOGIN_COLUMNS = ("password_hash", "token_series", "tokens_not_before", "options")
 _PASSWORD_COLUMNS = ("password_history", "password_changed_at", "password_expires_at")
@@ -86,6 +88,7 @@ def carry_over(replaced: Connection) -> list[str]:
         comparison.tokens,
         comparison.parent,
         comparison.images,
+        comparison.shares,
     )
     lines = [line for step in steps for line in step()]
     return lines + [line for more in CARRY_OVER.each_declared(comparison) for line in more]
@@ -187,3 +190,9 @@ class _Comparison(Comparison):
             if (old.status, new.status) == ("active", "deactivated"):
                 ImageRow.change({"id": old.id}, status=new.status)
                 yield f"image {old.id} is deactivated"
+
+    def shares(self) -> Iterator[str]:
+        for old, new in self.pairs(shares.ShareRow, "id"):
+            if new is None:
+                shares.withdraw(old)
+                yield f"share {old.name} of {old.host}:{old.source} is revoked, and is detached from its servers"

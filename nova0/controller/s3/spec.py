@@ -1,6 +1,17 @@
 """Declares the S3 object store."""
 
-from nova0.controller.specs.model import AwsApi, Catalog, Data, Events, Every, Omitted, Owned, Quota, ServiceSpec
+from nova0.controller.specs.model import (
+    AwsApi,
+    Catalog,
+    Data,
+    Events,
+    Every,
+    Expiry,
+    Omitted,
+    Owned,
+    Quota,
+    ServiceSpec,
+)
 from nova0.objects import state_files
 
 MAX_KEY_BYTES = 1024
@@ -23,4 +34,7 @@ SPEC = ServiceSpec(
     omitted=(Omitted("S3 object", "s3_object", "data_id != ''"),),
     hooks={"carry_over_revocations": "s3.revocations:carry_over"},
     owned=(Owned("buckets", "s3_bucket", "s3.buckets:purge", quota="s3_buckets", id="name"),),
+    grants="s3_bucket s3_object",
+    plain="s3_file s3_upload",
+    without_login={"buckets": Expiry.STOPS},
 )

@@ -35,4 +35,6 @@ SPEC = ServiceSpec(
     periodic=(Every(3600, "secrets.service:sweep"),),
     hooks={"carry_over_revocations": "secrets.acls:carry_over"},
     cells=Cells.PER_SITE,
+    grants="secret secret_container",
+    without_login={},
 )

@@ -69,8 +69,15 @@ class Cells(enum.Enum):
     PER_SITE = enum.auto()  # Each site has its own resources, and the parent forwards /cells/NAME/API to it.
 
 
+class Expiry(enum.Enum):
+    """What the expiry of a project does to a resource that can be used without a login."""
+
+    STOPS = enum.auto()
+    REMAINS = enum.auto()
+
+
 class Owned(NamedTuple):
-    """A kind of resource that projects own. The fields from `live` to `order` are SQL for its table."""
+    """A kind of resource that projects own. The fields from `live` to `title` are SQL for its table."""
 
     name: str  # The inventory and the messages use this plural.
     table: str
@@ -84,6 +91,7 @@ class Owned(NamedTuple):
     deleting: str = "FALSE"  # These rows are about to disappear.
     lingering: str = "FALSE"  # These rows are deleted but still hold other resources, so a purge waits for them.
     order: str = "created_at DESC"  # A resource can depend on an older one of its kind.
+    title: str = "name"  # Messages show this beside the ID.
     is_mirrored: bool = False  # A parent has its own row for each one in a cell, so it does not count them again.
 
 
@@ -164,6 +172,10 @@ class ServiceSpec:
     dependents: tuple[Dependent, ...] = ()
     parts: tuple[str, ...] = ()  # The rows of these tables name a project, but are deleted with another resource.
     history: tuple[str, ...] = ()  # The rows of these tables name a project, and outlive it.
+    grants: str = ""  # The rows of these tables give access. A restore keeps their withdrawal, or warns about it.
+    plain: str = ""  # A restore returns all other tables to the backup. Both lists are separated by spaces.
+    outlive_hosts: tuple[str, ...] = ()  # Only the rows of these tables may name a host after it has left.
+    without_login: Mapping[str, Expiry] | None = None  # A service that has `owned` must list the kinds that need none.
     quotas: tuple[Quota, ...] = ()
     data: tuple[Data, ...] = ()
     keys: tuple[str, ...] = ()  # Each of these files must match state_files.KEY_PATTERN.

@@ -99,4 +99,8 @@ SPEC = ServiceSpec(
         Check("master_key", "volume.health:locked_keys"),
         Check("iscsi", "volume.health:blocked_luns"),
     ),
+    grants="volume_transfer",
+    plain="volume volume_attachment volume_backup volume_default_type volume_export volume_key volume_message "
+    "volume_qos volume_service volume_snapshot volume_type volume_usage",
+    without_login={},
 )

@@ -4,6 +4,7 @@ tests/faults/test_restored_access.py verifies the same behaviour through the API
 """
 
 import shutil
+import sqlite3
 from contextlib import closing, contextmanager
 
 import pytest
@@ -16,6 +17,7 @@ from nova0.controller.db.backends import factory
 from nova0.controller.db.compute_tables import UNREADABLE, InstanceRow, spec_columns
 from nova0.controller.db.identity_tables import CredentialRow, MembershipRow, ProjectRow, TrustRow, UserRow
 from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.db.migrations import runner
 from nova0.controller.db.network_tables import RbacPolicyRow
 from nova0.controller.dns.tables import TsigKeyRow, ZoneShareRow
 from nova0.controller.federation import accounts
@@ -23,12 +25,22 @@ from nova0.controller.federation.tables import AccountRow, GroupClassRow, Mappin
 from nova0.controller.iam.tables import EntityRow
 from nova0.controller.network.wireguard.tables import VpnClientRow, VpnRow
 from nova0.controller.recovery import adoption
+from nova0.controller.specs import registry
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 from nova0.controller.volume.type_tables import VolumeTransferRow
 from nova0.objects.instant import SERVER_PROPERTY, SPARE
 from tests import stores
+from tests.upgrade import fixture
 
 pytestmark = [pytest.mark.quick, pytest.mark.once]
+# These rows of the stored-state fixture give no access until they are changed.
+WITH_ACCESS = {
+    "secret": """readers = '["reader"]'""",
+    "secret_container": """readers = '["reader"]'""",
+    "identity_provider": "enabled = TRUE",
+    "s3_bucket": """settings = '{"acl":"public-read"}'""",
+    "s3_object": """attributes = '{"acl":"public-read"}'""",
+}
 
 
 @contextmanager
@@ -255,3 +267,27 @@ def test_a_deleted_zone_share_and_a_replaced_tsig_key_do_not_return(files):
     assert "TSIG key deleted is revoked" in carry_over(*files).revoked
     with opened(files[0]):
         assert [row.secret for row in TsigKeyRow.select()] == ["new"] and not ZoneShareRow.select().exists()
+
+
+@pytest.fixture(scope="module")
+def populated(tmp_path_factory):
+    """Return the newest stored-state fixture in the current schema. Each of its tables has a row."""
+    home = tmp_path_factory.mktemp("populated")
+    fixture.unpack(fixture.archives()[-1], home)
+    with closing(factory.connect(file := home / "lab1/store.sqlite", write=True)) as connection:
+        runner.run(connection)
+    return file
+
+
+@pytest.mark.parametrize("table", [table for spec in registry.specs() for table in spec.grants.split()])
+def test_a_restore_does_not_silently_bring_back_a_declared_grant(populated, tmp_path, table):
+    backup, replaced = tmp_path / "store.sqlite", tmp_path / "state/store.sqlite"
+    replaced.parent.mkdir()
+    for file in (backup, replaced):
+        with closing(sqlite3.connect(populated)) as source, closing(sqlite3.connect(file)) as copy:
+            source.backup(copy)
+    if table in WITH_ACCESS:
+        stores.sql(backup, f'UPDATE "{table}" SET {WITH_ACCESS[table]}')
+    stores.sql(replaced, f'DELETE FROM "{table}"')
+    done = carry_over(backup, replaced)
+    assert (done.revoked or done.warnings) and not any("valid again" in line for line in done.warnings), done

@@ -15,7 +15,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from nova0.controller.compute import migrations, start_permission
+from nova0.controller.compute import migrations, server_snapshots, shares, start_permission
 from nova0.controller.conductor.cancellation import supersede
 from nova0.controller.conductor.operation import OperationContext, raise_generation, record_fault, set_instance
 from nova0.controller.db.compute_tables import AggregateRow, ClaimRow, HostRow, InstanceRow, spec_columns
@@ -74,10 +74,24 @@ def forget_evicted(store: Store, evicted: Collection[str]) -> list[str]:
         takeover.hand_over(takeover.successors(lambda one: one not in evicted, lambda _: False, leaving=host))
         _forget(host)
 
+    withdraw_shares(store, evicted)
     gone = store.read(with_nothing)
     for host in gone:
         store.write(partial(forget, host))
     return gone
+
+
+def withdraw_shares(store: Store, evicted: Collection[str]) -> None:
+    """Delete the shares of evicted and forgotten hosts, so that the next machine of that name exposes no files."""
+
+    def orphaned() -> list[shares.ShareRow]:
+        unknown = shares.ShareRow.where("host NOT IN (SELECT host FROM host)")
+        return unknown + [
+            row for row in shares.ShareRow.where("host IN (SELECT host FROM host)") if row.host in evicted
+        ]
+
+    if store.read(orphaned):
+        store.write(lambda: [shares.withdraw(row) for row in orphaned()])
 
 
 def _close(host: str) -> None:
@@ -119,6 +133,7 @@ def _end(context: OperationContext, uuid: str, host: str) -> bool:
     if _revert(row, host):
         return False
     migrations.leave_other_hosts(uuid, context.scheduler)
+    server_snapshots.mark_lost(uuid)
     claims.free(uuid)
     networks.bind(uuid, None)
     shelved = row.shelved_image_id or row.shown_spec.shelved  # then its disk is elsewhere, and nothing is lost
@@ -185,6 +200,8 @@ def _forget(host: str) -> None:
     for claim in list(ClaimRow.select().where(ClaimRow.host == host, ClaimRow.purpose == claims.MOVE)):
         claims.free(claim.instance_uuid, host)
         networks.drop_binding(claim.instance_uuid, host)
+    for share in shares.ShareRow.where("host = ?", host):
+        shares.withdraw(share)
     networks.forget_host(host)
     allocations.forget_host(host)
     vpns.forget_host(host)

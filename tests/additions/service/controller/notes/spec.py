@@ -24,7 +24,7 @@ SPEC = ServiceSpec(
     apis=(Api("notes", (Mount("/notes/v1", ("api.notes",)),), port=9999),),
     catalog=(Catalog("notes", "notes", "/notes/v1"),),
     tables=("notes.tables",),
-    owned=(Owned("notes", "note", "notes.service:delete", quota="notes"),),
+    owned=(Owned("notes", "note", "notes.service:delete", quota="notes", title="title"),),
     quotas=(Quota("notes", 10, "Maximum notes per project."),),
     data=(Data(DIRECTORY, "notes.files:NoteIndex", "note"),),
     omitted=(Omitted("note", "note"),),
@@ -32,4 +32,6 @@ SPEC = ServiceSpec(
     checks=(Check("notes", "notes.files:check_mode"),),
     events=(Events("notes"),),
     cells=Cells.PER_SITE,
+    plain="note",
+    without_login={},
 )
