@@ -18,6 +18,7 @@ from gevent.pool import Pool
 from nova0.controller import hooks
 from nova0.controller.cells.parent.monitor import Monitor
 from nova0.controller.compute.consoles.streams import ConsoleStreams
+from nova0.controller.compute.hosts import departure
 from nova0.controller.compute.hosts.auto_evacuation import AutoEvacuation
 from nova0.controller.compute.hosts.removals import Removals
 from nova0.controller.compute.instance_view import instance_of
@@ -30,7 +31,7 @@ from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.db.store import Store, StoreUnavailable, Topic
-from nova0.controller.hosts import balancers, privacy
+from nova0.controller.hosts import balancers, privacy, shutdowns
 from nova0.controller.hosts.fitting import REFUSED
 from nova0.controller.hosts.liveness import HostLiveness
 from nova0.controller.image import catalogue as images
@@ -101,6 +102,7 @@ class Controller:
         self.removals = Removals(self.context)
         self.auto_evacuation = AutoEvacuation(self.context)
         self.upkeep = Upkeep(store, state_dir)
+        self._shutdowns = shutdowns.Recorder(self.store, self.liveness)
         self.image_cleaner = Cleaner(store, state_dir)
         self.cells = Monitor(store, state_dir)
         self.metrics = ServerMetrics(store, bus, self.liveness.alive)
@@ -130,6 +132,7 @@ class Controller:
         self.scheduler.stale()
         self._started_at = time.monotonic()
         self.bus.on_member(self._member_changed)
+        self._shutdowns.changed()
         self.networks.start()
         self.lan_names.start()
         self.publisher.start()
@@ -142,6 +145,7 @@ class Controller:
     def stop(self, timeout_s: float = 5.0) -> None:
         """Steps of operations under way get `timeout_s` to end; the others are taken up after the next start."""
         self._started_at = None
+        self._shutdowns.stop()
         self.cells.stop()
         self.metrics.stop()
         self.upkeep.stop()
@@ -174,6 +178,10 @@ class Controller:
         if ComputeAPI.topic in member.topics:
             if member.status is Status.DOWN:
                 gevent.spawn(self.move_balancers)
+            if news is None:  # The host was evicted.
+                gevent.spawn(departure.withdraw_shares, self.store, [member.host])
+            if member.status is Status.LEFT or (member.status is Status.UP and before is not Status.SUSPECT):
+                self._shutdowns.changed()
             log.info(
                 "host %s: %s, was %s%s",
                 member.host,

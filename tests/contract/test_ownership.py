@@ -8,7 +8,7 @@ import pytest
 import requests
 
 from nova0.controller.identity.class_list import CLASS
-from nova0.controller.specs.model import Cells
+from nova0.controller.specs.model import Cells, Expiry
 from nova0.objects import state_files
 from tests.contract.declared import ADDONS, OWNED, SPECS, example
 from tests.contract.lab import IDENTITY, refusal, running
@@ -113,6 +113,28 @@ def test_a_disabled_project_serves_nothing_and_loses_nothing(lab, owner):
     assert anonymous_statuses() == {200} and owner.contents() == contents
 
 
+def test_an_expired_project_stops_what_its_services_declare(lab):
+    assert [spec.name for spec in SPECS + ADDONS if spec.owned and spec.without_login is None] == []
+    declared = {kind: effect for spec in SPECS for kind, effect in (spec.without_login or {}).items()}
+    tenant, stopping = lab.tenant(), [kind for kind, effect in declared.items() if effect is Expiry.STOPS]
+    for kind in declared:
+        tenant.need(kind)
+
+    def serving():
+        return [kind for kind in stopping if example(kind).is_serving(lab, tenant.ids[kind])]
+
+    def expire(moment):
+        lab.admin.call("PATCH", f"{IDENTITY}/projects/{tenant.project_id}", {"project": {"nova0:expires_at": moment}})
+
+    wait_until(lambda: serving() == stopping, serving)
+    inventory = lab.inventory(tenant)
+    expire("2020-01-01T00:00:00Z")
+    wait_until(lambda: not serving(), serving, timeout_s=90)
+    assert lab.inventory(tenant) == inventory
+    expire("")
+    wait_until(lambda: set(serving()) == set(stopping) - {"servers"}, serving, timeout_s=90)
+
+
 def test_a_purge_refuses_first_or_deletes_all_that_the_confirmations_list(lab, owner, stranger):
     tenant, others, run = lab.tenant().populate(), lab.rows(owner), lab.controller.run
     path, inventory = f"{IDENTITY}/projects/{tenant.project_id}", lab.inventory(tenant)
@@ -181,6 +203,17 @@ def test_every_table_is_declared_with_the_fate_of_its_project_columns(lab):
     }
     assert named - known == set()
     assert known <= columns and others <= {table for table, _ in columns}
+
+
+def test_every_table_is_declared_as_granting_access_or_not(lab):
+    """tests/unit/store/test_carry_over.py verifies that a restore keeps the withdrawal of each kind of grant."""
+    declared = [table for spec in SPECS + ADDONS for table in f"{spec.grants} {spec.plain}".split()]
+    columns = lab.sql(
+        "SELECT t.name, c.name FROM sqlite_master AS t, pragma_table_info(t.name) AS c WHERE t.type = 'table'"
+    )
+    tables = {table for table, _ in columns if not table.startswith("sqlite_")}
+    joins = {table for table, column in columns if column == "owner"} - set(declared)  # These are parts of other rows.
+    assert sorted(declared) == sorted(tables - joins - {"schema_version"})
 
 
 def test_every_file_of_the_state_directories_is_declared(lab, owner):

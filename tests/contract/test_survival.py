@@ -5,8 +5,10 @@ import re
 import shutil
 import time
 
+import pytest
+
 from tests import stores
-from tests.contract.declared import SPECS
+from tests.contract.declared import OWNED, SPECS, collected
 from tests.contract.lab import running
 from tests.faults.test_controllers import LEASE, leader_among
 from tests.faults.test_standby import wait_for_loss
@@ -84,3 +86,53 @@ def test_another_controller_takes_over(tmp_path):
         lab.controller = leader_among(others)
         lab.port = lab.controller.port
         verify(lab, tenant, contents)
+
+
+def test_a_restore_names_every_newer_resource_and_keeps_a_share_withdrawn(tmp_path):
+    with running(tmp_path) as lab:
+        old = lab.tenant()
+        server, shares = old.need("servers"), collected("SETTINGS")["share"](old)
+        attached = f"/nova0/v1/servers/{server}/shares"
+
+        def change(method, path, body=None):
+            old.call(method, path, body)
+            wait_until(lambda: not old.call("GET", f"/v2.1/servers/{server}")["server"]["OS-EXT-STS:task_state"])
+
+        change("POST", attached, {"share": {"name": "media", "restart": True}})
+        lab.controller.run("backup", str(tmp_path / "b.tar"))
+        change("DELETE", f"{attached}/media?restart=true")
+        lab.admin.call("DELETE", f"/nova0/v1/shares/{shares()['shares'][0]['id']}")
+        new = lab.tenant().populate()
+
+        restored = lab.controller.json("restore", str(tmp_path / "b.tar"), "--yes")
+        named = {
+            (one["kind"], one["id"].replace("-", "")) for one in restored["discarded"] if one["project"] == new.project
+        }
+        assert {(kind, new.ids[kind].replace("-", "")) for kind in OWNED} <= named
+        assert not any(one["project"] == old.project for one in restored["discarded"])
+        assert any("share media of lab2:/srv/media is revoked" in line for line in restored["revoked"])
+        lab.wait_for_host()
+        lab.controller.run("store", "accept", "--adopt", code=None)
+        assert shares() == {"shares": []} and not lab.sql("SELECT 1 FROM instance WHERE spec LIKE '%/srv/media%'")
+
+
+@pytest.mark.parametrize("way", ["leave", "evict"])
+def test_nothing_of_a_departed_host_passes_to_the_next_machine_of_its_name(tmp_path, way):
+    with running(tmp_path) as lab:
+        tenant = lab.tenant().populate()
+        if way == "evict":
+            lab.controller.run("evict", "lab2", "--yes")
+            wait_until(lambda: tenant.settings["share"]() == {"shares": []})
+            return
+        lab.host.run("leave", "--purge", "--delete-volumes", "--yes")
+        allowed = {table for spec in SPECS for table in spec.outlive_hosts}
+        columns = lab.sql(
+            "SELECT t.name, c.name FROM sqlite_master AS t, pragma_table_info(t.name) AS c WHERE t.type = 'table'"
+        )
+        queries = [f'SELECT 1 FROM "{table}" WHERE "{column}" = ?' for table, column in columns if table not in allowed]
+
+        def remaining():
+            return [query for query in queries if lab.sql(query, "lab2")]
+
+        wait_until(lambda: not remaining(), remaining)
+        assert [one["status"] for one in tenant.settings["server snapshot"]()["snapshots"]] == ["lost"]

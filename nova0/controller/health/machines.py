@@ -7,11 +7,20 @@ from contextlib import suppress
 
 import msgspec
 
-from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.compute_tables import HostRow, InstanceRow
+from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.health.issues import Issue
-from nova0.controller.hosts import host_records
+from nova0.controller.hosts import host_records, shutdowns
 from nova0.controller.services import Services
+from nova0.mesh.bus import Status
 from nova0.objects.host import INCOMPATIBLE_VERSION, Trouble
+from nova0.system import clock
+
+BOOT_GRACE_S = 120.0  # After the controller's start, a host has this long to appear.
+_LOAD = """
+    SELECT (SELECT count(*) FROM instance WHERE host = ? AND deleted_at IS NULL),
+        (SELECT count(*) FROM volume WHERE host = ?)
+"""
 
 
 def incompatible(services: Services) -> list[Issue]:
@@ -21,6 +30,33 @@ def incompatible(services: Services) -> list[Issue]:
         for one in services.hosts.all()
         if one.incompatibility
     ]
+
+
+def unreachable(services: Services) -> list[Issue]:
+    """Return an issue for each host that has failed, and for each fenced host that still has servers or volumes."""
+    statuses = {one.host: one for one in services.hosts.all()}
+    has_waited = clock.uptime_s() > BOOT_GRACE_S
+
+    def has_failed(host: str) -> bool:
+        status = statuses[host].status if host in statuses else Status.UNKNOWN
+        return status == Status.DOWN or (status == Status.UNKNOWN and has_waited)
+
+    def transaction() -> list[Issue]:
+        found, stopped = [], shutdowns.recorded()
+        for row in HostRow.where("TRUE ORDER BY host", names=("host", "disabled", "forced_down")):
+            if not row.forced_down and (row.disabled or row.host in stopped or not has_failed(row.host)):
+                continue
+            [(servers, volumes)] = DATABASE.rows(_LOAD, (row.host, row.host))
+            load = f"{servers} server{'s' * (servers != 1)} and {volumes} volume{'s' * (volumes != 1)}"
+            if not row.forced_down:
+                remedy = f"start it and its nova0; if it is lost, power it off and run `nova0 fence {row.host}`"
+                found.append(Issue(row.host, f"the host is down, with {load}", remedy))
+            elif servers or volumes:
+                remedy = "evacuate or restore them (docs/how-to/restore.md), delete them, or bring the host back"
+                found.append(Issue(row.host, f"the host is fenced, but still has {load}", remedy))
+        return found
+
+    return services.store.read(transaction)
 
 
 def redundancy(services: Services) -> list[Issue]:

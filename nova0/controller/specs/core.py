@@ -13,10 +13,14 @@ SPEC = ServiceSpec(
     periodic=(Every(3600, "health.data_files:scan"),),
     checks=(
         Check("versions", "health.machines:incompatible"),
+        Check("liveness", "health.machines:unreachable"),
         Check("redundancy", "health.machines:redundancy", has_offline_form=True),
         Check("hosts", "health.machines:reported", concerns_servers=True, has_offline_form=True),
         Check("data_files", "health.data_files:missing", has_offline_form=True),
         Check("tls", "acme.state:issues"),
+        Check("certificates", "health.dates:certificates"),
+        Check("retention", "health.dates:retention"),
         Check("missing_data", "recovery.missing:issues", has_offline_form=True),
     ),
+    plain="debt fact lease operation outbox",
 )

@@ -15,6 +15,11 @@ class LoadBalancer(Rest):
         found = super().read(tenant, id)
         return found | tenant.call("GET", f"{LBAAS}/pools/{found['pools'][0]['id']}/members?fields=id,address")
 
+    def is_serving(self, lab, id):
+        """Return False once the host has applied a revision without listeners."""
+        found = lab.admin.call("GET", f"{self.path}/{id}")[self.key]
+        return (found["provisioning_status"], found["operating_status"]) != ("ACTIVE", "OFFLINE")
+
     def update(self, tenant, id):
         super().update(tenant, id)
         self.wait(tenant, id)

@@ -2,6 +2,11 @@ from tests.contract.example import Rest, unique
 from tests.waiting import wait_until
 
 
+class Server(Rest):
+    def is_serving(self, lab, id):
+        return self.read(lab.admin, id)["status"] == "ACTIVE"
+
+
 def server(tenant):
     tenant.need("subnets")
     return {
@@ -37,7 +42,7 @@ def share(tenant):
 
 
 EXAMPLES = {
-    "servers": Rest("/v2.1/servers", "server", server, ready="ACTIVE", dry_run=terminate),
+    "servers": Server("/v2.1/servers", "server", server, ready="ACTIVE", dry_run=terminate),
     "server groups": Rest(
         "/v2.1/os-server-groups", "server_group", lambda tenant: {"name": "g", "policy": "affinity"}, change=None
     ),

@@ -1,7 +1,13 @@
 import json
 import signal
+import time
 from contextlib import contextmanager
+from datetime import timedelta
 
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from nova0.controller import certificates, tls
 from tests.contract.lab import moved_away
 from tests.waiting import wait_until
 
@@ -66,7 +72,35 @@ def unreadable_acme_settings(lab):
     lab.controller.run("tls", "acme", "--off")
 
 
+@contextmanager
+def late_retention(lab):
+    """The cloud first ran with a clock that was ten days behind."""
+    lab.sql("DELETE FROM fact WHERE name = 'ageing_clock'")
+    lab.sql("INSERT INTO fact (name, value) VALUES ('ageing_clock', ?)", json.dumps(time.time() - 10 * 86_400))
+    yield "retention lags by 10.0 days"
+    lab.controller.run("manage", "db", "sync-clock", "--yes")
+
+
+@contextmanager
+def expiring_authority(lab):
+    key, path = ec.generate_private_key(ec.SECP256R1()), lab.controller.state / "tls" / tls.FORMER_CA
+    former = certificates.issue("former", key.public_key(), key, lifetime=timedelta(hours=1), is_authority=True)
+    path.parent.mkdir(exist_ok=True)
+    path.write_bytes(former.public_bytes(serialization.Encoding.PEM))
+    yield "older copies of the cloud's CA"
+    path.unlink()
+
+
+@contextmanager
+def dead_host(lab):
+    with frozen_host(lab):
+        yield "the host is down, with "
+
+
 FAULTS = {
+    "liveness": dead_host,
+    "retention": late_retention,
+    "certificates": expiring_authority,
     "tls": unreadable_acme_settings,
     "hosts": host_issue,
     "redundancy": stale_standby,

@@ -1,3 +1,5 @@
+import requests
+
 from tests.contract.example import Rest, unique
 
 
@@ -13,6 +15,9 @@ class Buckets(Rest):
         tenant.aws.s3.put_object(Bucket=name, Key="secret", Body=name * 200, ServerSideEncryption="AES256")
         tenant.aws.s3.put_object(Bucket=name, Key="public", Body=name, ACL="public-read")
         return name
+
+    def is_serving(self, lab, id):
+        return requests.get(lab.url + self.public_path(id), timeout=60).ok
 
     def public_path(self, id):
         return f"/{id}/public"
