@@ -141,8 +141,9 @@ def test_adopted_servers_and_volumes_keep_what_only_the_database_knew(cloud, tmp
         machine.run("restore", backup, "--yes")
     found = machine.json("store", "accept", "--adopt")["differences"]
     assert [(one["kind"], one["error"], one["lost"]) for one in found] == [
-        ("volume", "", ["snapshots"]),
+        ("volume", "", []),
         *[("server", "", [])] * 2,
+        ("snapshot", "", ["name", "time", "metadata"]),
     ]
     assert attributes() == before
     assert error_of(ec2.terminate_instances, InstanceIds=[instance]) == "OperationNotPermitted"
