@@ -66,6 +66,31 @@ def test_a_zone_cannot_overlap_another_projects_or_a_reserved_one(cloud, zone):
     ok(cloud.admin.delete(f"{DNS}/tlds/{tld['id']}"))
 
 
+def test_names_keep_their_spelling_and_are_compared_without_case(cloud, zone, nova0):
+    http = cloud.demo
+    www = f"{zone}/recordsets/{ok(add(http, zone, 'WwW'))['id']}"
+    assert ok(http.patch(zone, {"name": "LAB.example.org.", "ttl": 5}))["name"] == "Lab.example.org."
+    assert "(was 192.0.2.1)" in nova0("dns set www.lab.example.org A 192.0.2.2")
+    shown = ok(http.get(www))
+    assert (shown["name"], shown["zone_name"]) == ("WwW.lab.example.org.", "Lab.example.org.")
+    ok(add(http, zone, "db"))
+    assert labels(http, zone, "sort_key=name") == ["db", "Lab", "Lab", "WwW"]
+    assert labels(http, zone, "name=www.LAB.example.org.") == ["WwW"]
+
+    text = nova0("dns export lab.example.org")
+    ok(http.delete(zone))
+    task = ok(http("POST", f"{DNS}/zones/tasks/imports", data=text, headers={"Content-Type": "text/dns"}))
+    imported = f"{DNS}/zones/{task['zone_id']}"
+    assert labels(http, imported, "sort_key=name") == ["db", "Lab", "Lab", "WwW"]
+    cloud.store.write(ZoneRow.update(spelling="").execute)  # Release 0.3.0 stored no spelling.
+    assert ok(http.get(imported))["name"] == "lab.example.org."
+
+    tld = f"{DNS}/tlds/{ok(cloud.admin.post(f'{DNS}/tlds', {'name': 'Example'}))['id']}"
+    assert ok(cloud.admin.patch(tld, {"description": "x"}))["name"] == "Example" and create(http, "a.EXAMPLE.").ok
+    assert cloud.admin.post(f"{DNS}/tlds", {"name": "example"}).status_code == 409
+    ok(cloud.admin.delete(tld))
+
+
 def test_only_an_administrator_who_asks_sees_other_projects(cloud, zone):
     for headers in (ALL, {"X-Auth-Sudo-Project-ID": cloud.demo.project_id}):
         assert (
@@ -166,7 +191,7 @@ def test_a_tsig_key_is_encrypted_and_is_deleted_with_its_zone(cloud, zone):
     }
     for change in ({"secret": 'a"\\'}, {"name": "a b"}, {"resource_id": POOL_ID}):
         assert cloud.admin.post(f"{DNS}/tsigkeys", key | change).status_code == 400
-    assert ok(cloud.admin.post(f"{DNS}/tsigkeys", key))["secret"] == key["secret"]
+    assert ok(cloud.admin.post(f"{DNS}/tsigkeys", key)).items() >= key.items()
     assert key["secret"] not in cloud.store.read(TsigKeyRow.get).secret
     ok(cloud.demo.delete(zone))
     assert ok(cloud.admin.get(f"{DNS}/tsigkeys"))["tsigkeys"] == []
@@ -176,7 +201,7 @@ def test_existing_zones_follow_the_option_for_ns_records(cloud, zone, request):
     CONF.set_override("dns_ns_records", ["ns1.example.net"])
     request.addfinalizer(lambda: CONF.clear_override("dns_ns_records"))
     contents.follow_options(cloud.store, None)
-    assert labels(cloud.demo, zone, "data=ns1.example.net.*") == ["lab", "lab"]
+    assert labels(cloud.demo, zone, "data=ns1.example.net.*") == ["Lab", "Lab"]
 
 
 def test_the_commands_edit_export_and_import_a_zone(zone, nova0, tmp_path, monkeypatch):

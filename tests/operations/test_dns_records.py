@@ -156,7 +156,8 @@ def test_a_ptr_record_moves_to_an_administrators_zone_and_ends_with_its_address(
     floating = lab.floating(dns_name="WWW", dns_domain=DOMAIN)
     [listed] = lab.ok("GET", f"{DNS}/reverse/floatingips")["floatingips"]
     path = f"{DNS}/reverse/floatingips/{listed['id']}"
-    assert lab.ok("PATCH", path, {"ptrdname": "mail.example.org.", "ttl": 5})["ttl"] == 5
+    changed = lab.ok("PATCH", path, {"ptrdname": "Mail.example.org.", "ttl": 5})
+    assert (changed["ptrdname"], changed["ttl"]) == ("Mail.example.org.", 5)
     assert lab.ok("PATCH", path, {"ptrdname": None})["ptrdname"] == listed["ptrdname"] == f"www.{DOMAIN}"
     assert world.request("PATCH", path, {"ptrdname": "no dot"}).status_code == 400
     lab.ok("PATCH", path, {"ptrdname": "mail.example.org."})

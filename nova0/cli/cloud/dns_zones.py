@@ -33,7 +33,7 @@ def listed(cloud: Cloud, path: str, **query: str) -> list[Item]:
 def find(cloud: Cloud, name: str) -> Item:
     zones = listed(cloud, "/zones")
     for zone in zones:
-        if zone["id"] == name or zone["name"] == qualified(name):
+        if zone["id"] == name or zone["name"].lower() == qualified(name):
             return zone
     raise Failure(f"no zone {name!r}: {near.instead(name, [one['name'][:-1] for one in zones])}")
 
@@ -41,11 +41,11 @@ def find(cloud: Cloud, name: str) -> Item:
 def locate(cloud: Cloud, name: str, type: str) -> tuple[Item, Item | None]:
     """Return the most specific zone of a full name, and the name's record set of this type if it exists."""
     name = qualified(name)
-    if not (zones := [one for one in listed(cloud, "/zones") if f".{name}".endswith(f".{one['name']}")]):
+    if not (zones := [one for one in listed(cloud, "/zones") if f".{name}".endswith(f".{one['name']}".lower())]):
         raise Failure(f"{name[:-1]} is in none of your zones: give the full name, or run `nova0 dns create ZONE`")
     zone = max(zones, key=lambda one: len(one["name"]))
     found = listed(cloud, f"/zones/{zone['id']}/recordsets", name=name, type=type)
-    return zone, next((one for one in found if (one["name"], one["type"]) == (name, type)), None)
+    return zone, next((one for one in found if (one["name"].lower(), one["type"]) == (name, type)), None)
 
 
 def record(type: str, value: str) -> str:

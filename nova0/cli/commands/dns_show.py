@@ -21,7 +21,7 @@ def run(args: argparse.Namespace) -> int:
     cloud = Cloud.of(args)
     zone = dns_zones.with_addresses(cloud, dns_zones.find(cloud, args.zone))
     sets = dns_zones.listed(cloud, f"/zones/{zone['id']}/recordsets")
-    sets.sort(key=lambda one: (one["name"].split(".")[::-1], one["type"]))
+    sets.sort(key=lambda one: (one["name"].lower().split(".")[::-1], one["type"]))
     if args.json:
         show_json(zone | {"recordsets": sets})
         return 0

@@ -20,7 +20,7 @@ MAX_ROWS = 1000  # The limit applies separately to TLDs and to keys.
 @service_call("dns POST /tlds", needs="admin", resource="tld")
 @transactional
 def save_tld(caller: Caller, id: str | None, columns: dict[str, Any]) -> TldRow:
-    return _save(TldRow, id, columns)
+    return _save(TldRow, id, columns | ({"spelling": columns["name"]} if "name" in columns else {}))
 
 
 @service_call("dns DELETE /tlds/{id}", needs="admin", resource="tld")
@@ -33,7 +33,7 @@ def delete_tld(caller: Caller, id: str) -> None:
 def save_key(caller: Caller, id: str | None, columns: dict[str, Any]) -> TsigKeyRow:
     columns = dict(columns)
     if "name" in columns:
-        columns["name"] = columns["name"].removesuffix(".")
+        columns["name"], columns["spelling"] = columns["name"].removesuffix("."), columns["name"]
     if "secret" in columns:
         try:
             secret = base64.b64encode(base64.b64decode(columns["secret"], validate=True)).decode()

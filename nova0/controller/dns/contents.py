@@ -128,7 +128,7 @@ def publish(zone: ZoneRow) -> None:
         ("SOA", [f"{servers[0]} {syntax.mailbox(zone.email)} {zone.serial % 2**32} {timers}"]),
         ("NS", servers),
     ):
-        row = find(zone, zone.name, type) or RecordSetRow(name=zone.name, type=type, source=ZONE)
+        row = find(zone, zone.name, type) or RecordSetRow(name=zone.name, spelling=zone.spelling, type=type, source=ZONE)
         if row.records != texts:
             write(zone, row, syntax.records(type, texts))
     serving.changed()

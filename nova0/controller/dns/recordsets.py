@@ -20,7 +20,7 @@ def get(caller: Caller, zone_id: str | None, id: str) -> Found:
 
 @service_call("dns POST /zones/{id}/recordsets", needs="member", resource="recordset")
 def create(caller: Caller, zone_id: str, *, name: str, type: str, records: list[str], **columns: Any) -> Found:
-    name, type = syntax.name(name, allows_wildcard=True), type.upper()
+    name, type, columns["spelling"] = syntax.name(name, allows_wildcard=True), type.upper(), name
     syntax.check_owner(caller.store.read(lambda: zones.visible(caller, zone_id)).name, name, type)
     parsed = offload(syntax.records, type, records)
 

@@ -34,7 +34,9 @@ def record_of(address: FloatingIpRow) -> tuple[ZoneRow, RecordSetRow] | None:
 def update(caller: Caller, id: str, format: Callable[[FloatingIpRow], T], ptrdname: str | None, **more: Any) -> T:
     """Set the name, with an optional `ttl` and `description`. None restores the automatic name, if there is one."""
     row = find(caller, id)
-    row.ptr = {} if ptrdname is None else row.ptr | more | {"ptrdname": syntax.name(ptrdname)}
+    if ptrdname is not None:
+        syntax.name(ptrdname)
+    row.ptr = {} if ptrdname is None else row.ptr | more | {"ptrdname": ptrdname}
     row.save()
     if (error := automatic.sync(row.project_id).get(automatic.reverse_name(row.address))) and row.ptr:
         raise error

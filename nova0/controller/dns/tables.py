@@ -1,4 +1,8 @@
-"""Tables of the DNS service. Names are in lower case and end with a dot, except those of TLDs and TSIG keys."""
+"""Tables of the DNS service.
+
+A `name` is in lower case and ends with a dot, except those of TLDs and TSIG keys. `spelling` is the same name as the
+client wrote it. It is empty if nova0 chose the name, or if release 0.3.0 stored the row.
+"""
 
 from __future__ import annotations
 
@@ -15,6 +19,7 @@ class ZoneRow(Table):
     id = CharField(primary_key=True, default=new_id)
     project_id = CharField(index=True)
     name = CharField(unique=True)
+    spelling = CharField(default="")
     email = CharField()
     ttl = IntegerField(default=3600)
     description = TextField(null=True)
@@ -45,6 +50,7 @@ class RecordSetRow(Table):
     zone_id = CharField()
     project_id = CharField(index=True)  # In a shared zone, it can differ from the zone's project.
     name = CharField()
+    spelling = CharField(default="")
     type = CharField()
     ttl = IntegerField(null=True)  # The default is the zone's TTL.
     description = TextField(null=True)
@@ -99,6 +105,7 @@ class ZoneTaskRow(Table):
 class TldRow(Table):
     id = CharField(primary_key=True, default=new_id)
     name = CharField(unique=True)
+    spelling = CharField(default="")
     description = TextField(null=True)
     created_at = FloatField(default=now)
     updated_at = FloatField(null=True)
@@ -112,6 +119,7 @@ class TsigKeyRow(Table):
 
     id = CharField(primary_key=True, default=new_id)
     name = CharField(unique=True)
+    spelling = CharField(default="")
     algorithm = CharField()
     secret = TextField()  # The base64 text is encrypted with the credential key.
     scope = CharField()
@@ -121,3 +129,8 @@ class TsigKeyRow(Table):
 
     class Meta:
         table_name = "dns_tsig_key"
+
+
+def spelled(row: ZoneRow | RecordSetRow | TldRow | TsigKeyRow) -> str:
+    """Return a row's name for an answer to a client."""
+    return str(row.spelling or row.name)

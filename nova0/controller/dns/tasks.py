@@ -7,7 +7,7 @@ from typing import Any
 from gevent.lock import BoundedSemaphore
 
 from nova0.controller.caller import Caller, service_call, transactional
-from nova0.controller.dns import contents, quotas, syntax, zone_file, zones
+from nova0.controller.dns import contents, quotas, zone_file, zones
 from nova0.controller.dns.tables import RecordSetRow, ZoneRow, ZoneTaskRow
 from nova0.controller.errors import ApiError
 from nova0.objects.fields import one_line
@@ -23,9 +23,9 @@ def import_zone(caller: Caller, raw: bytes, name: str = "", **columns: Any) -> Z
     """Create a zone with all its records in one transaction. A task with the status ERROR has changed nothing."""
 
     def closure() -> ZoneTaskRow:
-        zone = zones.insert(caller, found.name, found.email, ttl=found.ttl, **columns)
+        zone = zones.insert(caller, found.spelling, found.email, ttl=found.ttl, **columns)
         changes = [
-            (RecordSetRow(name=row.name, type=row.type, ttl=None if row.ttl == zone.ttl else row.ttl), records)
+            (RecordSetRow(**row.__data__ | {"ttl": None if row.ttl == zone.ttl else row.ttl}), records)
             for sets in found.sets.values()
             for row, records in sets.values()
         ]
@@ -35,14 +35,14 @@ def import_zone(caller: Caller, raw: bytes, name: str = "", **columns: Any) -> Z
         warnings = sorted(found.warnings, key=lambda one: one.count("."))  # Those without a name come first.
         if rest := warnings[MAX_WARNINGS:]:
             warnings[MAX_WARNINGS:] = [f"{len(rest)} more names lack a trailing dot."]
-        message = " Warning: ".join([f"{zone.name} imported", *warnings])
+        message = " Warning: ".join([f"{zone.spelling} imported", *warnings])
         return _record(caller, "import", zone_id=zone.id, message=message)
 
     if _slots.locked():
         raise ApiError(429, "Too many imports are running. Try again.", headers={"Retry-After": "5"})
     try:
         with _slots, _parsing:
-            found = offload(zone_file.read, raw, name and syntax.name(name))
+            found = offload(zone_file.read, raw, name)
         return caller.store.write(closure)
     except (ValueError, ApiError) as error:
         cause = one_line(str(error))

@@ -15,7 +15,7 @@ import dns.zonefile
 
 from nova0.controller.dns import contents, syntax
 from nova0.controller.dns.syntax import Records
-from nova0.controller.dns.tables import RecordSetRow, ZoneRow
+from nova0.controller.dns.tables import RecordSetRow, ZoneRow, spelled
 from nova0.controller.errors import ApiError
 from nova0.system import user_text
 
@@ -28,6 +28,7 @@ _DNSSEC = ("RRSIG", "NSEC", "NSEC3", "NSEC3PARAM", "DNSKEY", "CDS", "CDNSKEY", "
 @dataclass
 class ZoneFile:
     name: str = ""
+    spelling: str = ""
     email: str = ""
     ttl: int = DEFAULT_TTL_S
     sets: dict[str, dict[str, tuple[RecordSetRow, Records]]] = field(default_factory=lambda: defaultdict(dict))
@@ -35,27 +36,28 @@ class ZoneFile:
 
 
 def write(zone: ZoneRow, rows: list[RecordSetRow]) -> str:
-    lines = [f"$ORIGIN {zone.name}", f"$TTL {zone.ttl}"]
+    lines = [f"$ORIGIN {spelled(zone)}", f"$TTL {zone.ttl}"]
     for row in sorted(rows, key=lambda row: (row.type != "SOA", row.name.split(".")[::-1], row.type)):
         ttl = "" if row.ttl is None else f" {row.ttl}"
-        lines += [f"{row.name}{ttl} IN {row.type} {syntax.to_text(row.type, one)}" for one in row.wire]
+        lines += [f"{spelled(row)}{ttl} IN {row.type} {syntax.to_text(row.type, one)}" for one in row.wire]
     return "\n".join([*lines, ""])
 
 
 def read(raw: bytes, name: str = "") -> ZoneFile:
     """Parse a file, or raise ValueError with the number of the bad line. `name` is needed if the file has none."""
     text = user_text.decode(raw)
-    lines, found, origin = text.content.split("\n"), ZoneFile(name), name
+    lines, found, origin = text.content.split("\n"), ZoneFile(name and syntax.name(name), name), name
     for index, line in enumerate(lines):
         if problem := _problem(line, text.is_guessed):
             raise ValueError(f"line {index + 1}: {problem}")
-        words = line.partition(";")[0].lower().split()
+        written = line.partition(";")[0].split()
+        words = [one.lower() for one in written]
         if words[:1] == ["$origin"] and len(words) == 2:
-            origin = origin or words[1].removesuffix(".") + "."
-            lines[index] = f"$ORIGIN {origin}" if origin == f"{words[1]}." else line
+            origin = origin or written[1].removesuffix(".") + "."
+            lines[index] = f"$ORIGIN {origin}" if origin.lower() == f"{words[1]}." else line
         elif "soa" in words[1:4] and "." in words[0] and not line[0].isspace():
-            origin = origin or words[0].removesuffix(".") + "."
-            if origin == f"{words[0]}.":  # Cloudflare omits the trailing dot of this one name.
+            origin = origin or written[0].removesuffix(".") + "."
+            if origin.lower() == f"{words[0]}.":  # Cloudflare omits the trailing dot of this one name.
                 lines[index] = origin + line[len(words[0]) :]
         elif line.startswith("\\052"):  # Route 53 writes a wildcard in octal.
             lines[index] = "*" + line[4:]
@@ -146,13 +148,16 @@ class _Collector(dns.zonefile.RRsetsReaderTransaction):
 
     def add(self, *args: Any) -> None:
         owner, ttl, record = args
-        found, name, type = self._found, syntax.name(owner.to_text(), allows_wildcard=True), record.rdtype.name
+        found, spelling, type = self._found, owner.to_text(), record.rdtype.name
+        name = syntax.name(spelling, allows_wildcard=True)
         self._count, self._bytes = self._count + 1, self._bytes + len(text := record.to_text(chunksize=0))
         if self._count > MAX_RECORDS or self._bytes > MAX_BYTES:
             raise ValueError(f"the zone has more than {MAX_RECORDS} records or {MAX_BYTES >> 20} MiB")
         if ttl > syntax.MAX_TTL:
             raise ValueError(f"the TTL is greater than {syntax.MAX_TTL}")
-        found.name = found.name or syntax.name(name if type == "SOA" else self._origin)
+        if not found.name:
+            found.spelling = spelling if type == "SOA" else self._origin
+            found.name = syntax.name(found.spelling)
         found.email = found.email or f"hostmaster@{found.name[:-1]}"
         if type == "SOA":
             if name != found.name:
@@ -168,14 +173,16 @@ class _Collector(dns.zonefile.RRsetsReaderTransaction):
                 found.warnings.add("Records with a proxy or a routing policy were imported as plain records.")
             if name.endswith(found.name * 2):
                 found.warnings.add(f"A trailing dot may be missing in {name}")
-            self._collect(name, CLOUDFLARE_AUTO_TTL_S if ttl == 1 and self._is_from_cloudflare else ttl, record, text)
+            ttl = CLOUDFLARE_AUTO_TTL_S if ttl == 1 and self._is_from_cloudflare else ttl
+            self._collect(spelling, ttl, record, text)
 
-    def _collect(self, name: str, ttl: int, record: Any, text: str) -> None:
+    def _collect(self, spelling: str, ttl: int, record: Any, text: str) -> None:
+        name = spelling.lower()
         type, sets = record.rdtype.name, self._found.sets[name]
         if type not in sets:
             syntax.check_owner(self._found.name, name, type)
             contents.check_neighbors(name, type, list(sets))
-            sets[type] = RecordSetRow(name=name, type=type, ttl=ttl), {}
+            sets[type] = RecordSetRow(name=name, spelling=spelling, type=type, ttl=ttl), {}
         row, records = sets[type]
         if row.ttl != ttl:
             self._found.warnings.add("Records with the same name and type got the lowest of their TTLs.")

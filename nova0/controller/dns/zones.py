@@ -73,13 +73,13 @@ def purge(caller: Caller, id: str) -> None:
 
 
 def insert(caller: Caller, name: str, email: str, **columns: Any) -> ZoneRow:
-    name = syntax.name(name)
+    name, spelling = syntax.name(name), name
     syntax.mailbox(email)
     automatic.before_zone_change(name, caller.project_id)
     _check_name(caller, name)
     quotas.admit(caller.project_id, zones=(ZoneRow.select().where(ZoneRow.project_id == caller.project_id).count(), 1))
     serving.admit_zone()
-    zone = ZoneRow.create(project_id=caller.project_id, name=name, email=email, **columns)
+    zone = ZoneRow.create(project_id=caller.project_id, name=name, spelling=spelling, email=email, **columns)
     contents.publish(zone)
     return zone
 

@@ -79,3 +79,15 @@ resource "openstack_compute_volume_attach_v2" "data" {
   instance_id = openstack_compute_instance_v2.web.id
   volume_id   = openstack_blockstorage_volume_v3.data.id
 }
+
+resource "openstack_dns_zone_v2" "lab" {
+  name  = "HomeLab.example.org."
+  email = "Admin@example.org"
+}
+
+resource "openstack_dns_recordset_v2" "web" {
+  zone_id = openstack_dns_zone_v2.lab.id
+  name    = "WWW.HomeLab.example.org."
+  type    = "CNAME"
+  records = ["Web.example.org."]
+}

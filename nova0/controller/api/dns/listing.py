@@ -11,6 +11,7 @@ from nova0.controller.api import paging
 from nova0.controller.api.request import Request
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.dns.syntax import MAX_TTL
+from nova0.controller.dns.tables import spelled
 from nova0.controller.errors import BadRequest
 from nova0.controller.formats import validation as v
 from nova0.controller.formats.times import iso_micro_z
@@ -41,6 +42,7 @@ def shown(request: Request, row: Any, path: str, *names: str) -> dict[str, Any]:
     times = {name: (at := getattr(row, name)) and iso_micro_z(at)[:-1] for name in ("created_at", "updated_at")}
     return (
         {name: getattr(row, name) for name in ("id", *names)}
+        | ({"name": spelled(row)} if "name" in names else {})
         | times
         | {"links": {"self": f"{request.prefix}{path}/{row.id}"}}
     )

@@ -11,7 +11,7 @@ from nova0.controller.api.dns.zones import DELETED, progress
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.dns import recordsets, syntax, zones
-from nova0.controller.dns.tables import RecordSetRow, ZoneRow
+from nova0.controller.dns.tables import RecordSetRow, ZoneRow, spelled
 from nova0.controller.formats import validation as v
 
 _PATH = "/zones/<zone_id>/recordsets"
@@ -83,4 +83,4 @@ def delete(request: Request, zone_id: str, recordset_id: str) -> dict[str, Any]:
 
 def _view(request: Request, row: RecordSetRow, zone: ZoneRow) -> dict[str, Any]:
     shown = listing.shown(request, row, f"/zones/{zone.id}/recordsets", *_FIELDS, "zone_id", "project_id", "version")
-    return shown | progress(zone, row) | {"zone_name": zone.name, "managed": bool(row.source)}
+    return shown | progress(zone, row) | {"zone_name": spelled(zone), "managed": bool(row.source)}

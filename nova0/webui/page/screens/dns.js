@@ -73,7 +73,8 @@ async function exportZone(zone) {
 /** Returns the full name for "@", a name relative to the zone, or a full name with or without its last dot. */
 function fullName(text, zone) {
   if (text === "@") return zone.name;
-  return text.endsWith(".") || `.${absolute(text)}`.endsWith(`.${zone.name}`) ? absolute(text) : absolute(text) + zone.name;
+  const isFull = text.endsWith(".") || `.${absolute(text)}`.endsWith(`.${zone.name.toLowerCase()}`);
+  return isFull ? absolute(text) : absolute(text) + zone.name;
 }
 
 const editRecords = (zone, old) => ask({
