@@ -52,12 +52,17 @@ def test_a_zone_cannot_overlap_another_projects_or_a_reserved_one(cloud, zone):
         "example.org.": "forbidden",
         "a.b.lab.example.org.": "forbidden",
         "2.0.192.in-addr.arpa.": "forbidden",
+        "Home.arpa.": "forbidden",
+        "WPAD.lan.": "forbidden",
+        "a.wpad.home.arpa.": "forbidden",
         "org.": "invalid_zone_name",
         "demo.nova0.internal.": "invalid_zone_name",
         "printer.local.": "invalid_zone_name",
         "a\n.example.com.": "invalid_object",
     }.items():
         assert create(cloud.stranger, name).json()["type"] == kind, name
+    assert cloud.demo.project_id in create(cloud.admin, "example.org.").text and create(cloud.admin, "wpad.lan.").ok
+    assert cloud.demo.project_id not in create(cloud.stranger, "example.org.").text
     assert "secondary zones" in create(cloud.demo, "b.example.", type="SECONDARY").text
     assert create(cloud.stranger, "otherlab.example.org.").ok and create(cloud.demo, "sub.lab.example.org.").ok
     assert "belongs in the zone sub.lab" in add(cloud.demo, zone, "www.sub").text
@@ -115,6 +120,8 @@ def test_an_invalid_record_changes_nothing(cloud, zone):
         ("TXT", r"\# 0"),
         ("SOA", "a. b. 1 2 3 4 5"),
         ("TLSA", "3 1 1 abcd"),
+        ("LOC", "1 N 1 E infm"),
+        ("LOC", "1 N 1 E 1e30m"),
     ]:
         assert add(cloud.demo, zone, "www", type, record).json()["type"] == "invalid_object", record
     for one in ok(cloud.demo.get(f"{zone}/recordsets"))["recordsets"]:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from typing import Any
 
-import dns.exception
 import dns.name
 import dns.rdata
 import dns.tokenizer
@@ -81,7 +80,7 @@ def records(type: str, texts: list[str]) -> Records:
             found.setdefault(to_wire(_parse(type, text)), text)
         except dns.name.NeedAbsoluteNameOrOrigin:
             raise invalid(f"The name in the {type} record {text[:80]!r} needs a trailing dot") from None
-        except (dns.exception.DNSException, ValueError) as error:
+        except Exception as error:  # noqa: BLE001 - dnspython also raises OverflowError, struct.error and others.
             raise invalid(f"{text[:80]!r} is not a valid {type} record: {str(error)[:200].rstrip('.')}") from None
     return found
 

@@ -16,7 +16,6 @@ import dns.zonefile
 from nova0.controller.dns import contents, syntax
 from nova0.controller.dns.syntax import Records
 from nova0.controller.dns.tables import RecordSetRow, ZoneRow, spelled
-from nova0.controller.errors import ApiError
 from nova0.system import user_text
 
 MAX_BYTES, MAX_RECORDS, MAX_LINE = 8 << 20, 100_000, 40_000
@@ -77,7 +76,7 @@ def read(raw: bytes, name: str = "") -> ZoneFile:
     try:
         reader.current_origin = reader.last_name = dns.name.from_text(origin)
         reader.read()
-    except (dns.exception.DNSException, ValueError, ApiError) as error:
+    except Exception as error:  # noqa: BLE001 - dnspython also raises OverflowError, struct.error and others.
         cause = re.sub(r"^<string>:[0-9]+: ", "", str(error))[:300].rstrip(".") or "the syntax is invalid"
         if tokens.type and isinstance(error, dns.exception.SyntaxError):
             cause = f"the {tokens.type} record is invalid ({cause})"

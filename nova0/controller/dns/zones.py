@@ -96,8 +96,14 @@ def _check_name(caller: Caller, name: str) -> None:
     is_admin = caller.context.is_admin or "admin" in caller.who.effective_roles
     if (is_within(name, "in-addr.arpa.") or is_within(name, "ip6.arpa.")) and not is_admin:
         raise Forbidden("Only an administrator can create a reverse zone. Set the PTR record of a floating IP instead.")
+    if (name == "home.arpa." or "wpad" in name.split(".")) and not is_admin:
+        raise Forbidden(
+            f"Only an administrator can create the zone {name} Other projects or the LAN depend on home.arpa and on "
+            "names with the label wpad. Choose a name such as lab.home.arpa."
+        )
     for other in ZoneRow.where("TRUE", names=("name", "project_id")):
         if other.name == name:
             raise Conflict(f"The zone {name} already exists.", "duplicate_zone")
         if other.project_id != caller.project_id and (is_within(name, other.name) or is_within(other.name, name)):
-            raise Forbidden(f"{name} would be a parent or a child of another project's zone.")
+            which = f"the zone {other.name} of project {other.project_id}" if is_admin else "another project's zone"
+            raise Forbidden(f"{name} would be a parent or a child of {which}.")
