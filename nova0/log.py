@@ -28,6 +28,11 @@ MOST_BYTES, KEPT = 20 * 1024 * 1024, 4  # of one file, and older ones beside it
 _UNDER_ERROR = "    "  # before each line of a traceback: nothing an error says can pass for a line of its own
 
 
+def current_project() -> str:
+    """Return the project of the request that the current greenlet serves, or an empty text."""
+    return str((request.get() or {}).get("project_id") or "")
+
+
 def plain(text: str) -> str:
     """`text` in one line that does nothing to a terminal: what can't be printed stands as \\n, \\x1b, \\u202e ..."""
     if text.isprintable():

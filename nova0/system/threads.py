@@ -19,6 +19,8 @@ from gevent import monkey
 from gevent.event import AsyncResult
 from gevent.threadpool import ThreadPool
 
+from nova0.system.fair_share import Slots
+
 T = TypeVar("T")
 
 _start_new_thread = monkey.get_original("_thread", "start_new_thread")
@@ -28,6 +30,7 @@ _sleep = monkey.get_original("time", "sleep")
 _pool: ThreadPool | None = None
 TURN_S = 0.010  # of processor time at a stretch; none may have more than 50 ms
 POOL_SIZE = 8  # libvirt, qemu-img and hashing at once on a small host
+_tenant_slots = Slots(POOL_SIZE // 2)
 
 
 def offload(function: Callable[..., T], *args: Any, **kwargs: Any) -> T:
@@ -40,6 +43,12 @@ def offload(function: Callable[..., T], *args: Any, **kwargs: Any) -> T:
     if error is not None:
         raise error
     return value  # type: ignore[return-value]
+
+
+def offload_for(project_id: str, function: Callable[..., T], *args: Any) -> T:
+    """Offload a computation whose cost a tenant chooses. It waits for the project's share of half of the threads."""
+    with _tenant_slots.take(project_id):
+        return offload(function, *args)
 
 
 def _outcome(function: Callable[..., T], args: Any, kwargs: Any) -> tuple[T | None, BaseException | None]:
@@ -277,4 +286,16 @@ def is_patched() -> bool:
     return bool(monkey.is_module_patched("socket"))
 
 
-__all__ = ["Aside", "Job", "Mailbox", "OnLoop", "Precedence", "Worker", "is_patched", "let_others", "offload", "thread"]
+__all__ = [
+    "Aside",
+    "Job",
+    "Mailbox",
+    "OnLoop",
+    "Precedence",
+    "Worker",
+    "is_patched",
+    "let_others",
+    "offload",
+    "offload_for",
+    "thread",
+]

@@ -15,7 +15,7 @@ from nova0.controller.ec2.actions import launch_templates, vpcs
 from nova0.controller.ec2.registry import ACTIONS, Action
 from nova0.controller.errors import ApiError, AwsError
 from nova0.system import plugins
-from nova0.system.threads import offload
+from nova0.system.threads import offload_for
 
 list(plugins.modules("nova0.controller.ec2.actions"))
 _QUOTAS = {
@@ -71,7 +71,7 @@ def execute(caller: Caller, region: str, action: Action, parameters: Item) -> It
     else:
         arguments = action.arguments(parameters)
     if action.prepare:
-        arguments = offload(action.prepare, arguments)
+        arguments = offload_for(caller.context.project_id, action.prepare, arguments)
 
     is_dry_run = bool(parameters.get("DryRun"))
     needs_vpc = not action.is_read or ("member" in caller.context.roles and not is_dry_run)

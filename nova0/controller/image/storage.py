@@ -22,17 +22,20 @@ from typing import IO
 
 import gevent
 
+from nova0 import log
 from nova0.controller.data_files import pins
 from nova0.controller.db.store import CommitUnknown
 from nova0.controller.replication import second_copy
 from nova0.disk_image import inspection
 from nova0.system import atomic_file
+from nova0.system.fair_share import Slots
 from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
 
 FILE = "file"  # this folder as an image store
 _LOCK_S = 0.1  # between two tries of a lock
+_inspections = Slots(inspection.MAX_CONCURRENT)
 _BLOCK = 1024 * 1024  # bytes handed to a thread at a time, in and out
 _SPARE_BYTES = 64 * 1024 * 1024  # left free for the store, which shares the disk
 
@@ -190,7 +193,8 @@ def receive(
         received = fill(state_dir, descriptor, pieces)
         is_empty = declared == "raw" and not received.size  # from a client without a file and a terminal
         if declared is not None and not is_empty:
-            received = replace(received, virtual_size=inspection.inspect(descriptor, declared))
+            with _inspections.take(log.current_project()):
+                received = replace(received, virtual_size=inspection.inspect(descriptor, declared))
         with keep(part, received) as kept:
             done(kept)
 

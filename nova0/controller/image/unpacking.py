@@ -6,8 +6,6 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 
-import gevent
-
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.hosts import host_drivers
 from nova0.controller.image import storage
@@ -15,6 +13,7 @@ from nova0.controller.quota import images as quota
 from nova0.controller.services import Services
 from nova0.disk_image.layout import BadFormat
 from nova0.disk_image.unpacking import detection, runner
+from nova0.system.fair_share import Slots
 from nova0.system.threads import offload
 
 MAX_CONCURRENT = 2  # Each project gets at most one of these slots.
@@ -22,7 +21,7 @@ SPARE_BYTES = 256 << 20  # The worker continues to write between two checks of t
 BASE_TIMEOUT_S = 300
 MIN_BYTES_PER_S = 1 << 20  # The timeout grows with the upload, so that a small file cannot occupy a slot for hours.
 
-_busy_projects: set[str] = set()
+_slots = Slots(MAX_CONCURRENT)
 
 
 @contextmanager
@@ -51,7 +50,7 @@ def unpacked(
             yield runner.Disk(file, kind, size), {}
             return
         if kind not in detection.READY:
-            stack.enter_context(_slot(image.owner or "", report))
+            stack.enter_context(_slots.take(image.owner or "", on_wait=lambda: report("waiting", 0)))
         deadline = time.monotonic() + BASE_TIMEOUT_S + size / MIN_BYTES_PER_S
         free, limit = free_quota(services, image), runner.size_limit(size)
         limit = limit if free is None else min(limit, free)
@@ -74,15 +73,3 @@ def free_quota(services: Services, image: ImageRow) -> int | None:
 
 def _has_vmdk_hosts() -> bool:
     return any("vmdk" in one.formats for drivers in host_drivers.by_host().values() for one in drivers)
-
-
-@contextmanager
-def _slot(project_id: str, report: Callable[[str, int], None]) -> Iterator[None]:
-    while project_id in _busy_projects or len(_busy_projects) >= MAX_CONCURRENT:
-        report("waiting", 0)
-        gevent.sleep(runner.POLL_INTERVAL_S)
-    _busy_projects.add(project_id)
-    try:
-        yield
-    finally:
-        _busy_projects.remove(project_id)

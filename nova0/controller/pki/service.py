@@ -15,7 +15,7 @@ from nova0.controller.db.base_table import now
 from nova0.controller.errors import ApiError, Forbidden, NotFound
 from nova0.controller.identity.credentials import KEY_FILE, Vault
 from nova0.controller.pki.tables import AuthorityRow, CertificateRow
-from nova0.system.threads import offload
+from nova0.system.threads import offload_for
 
 LIFETIME = timedelta(days=365)
 CRL_LIFETIME = timedelta(days=7)
@@ -115,7 +115,7 @@ def revocation_list(caller: Caller, project_id: str) -> bytes:
         .add_extension(x509.CRLNumber(int(moment.timestamp() * 1000)), critical=False)
         .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key()), critical=False)
     )
-    return offload(builder.sign, key, hashes.SHA256()).public_bytes(_PEM)
+    return offload_for(caller.context.project_id, builder.sign, key, hashes.SHA256()).public_bytes(_PEM)
 
 
 def _authority(caller: Caller) -> AuthorityRow:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
-import threading
 from pathlib import Path
 from typing import Literal
 
@@ -14,10 +13,11 @@ from nova0.controller.context import RequestContext
 from nova0.controller.errors import ApiError, BadRequest, Refused
 from nova0.controller.secrets import access, sealing, tls_formats
 from nova0.controller.secrets.tables import ContainerRow, SecretRow
+from nova0.system.fair_share import Slots, SlotsBusy
 
 LABEL = "tls"
 TIMEOUT_S = 30.0
-_slots = threading.BoundedSemaphore(2)
+_slots = Slots(2)
 
 
 def read(caller: Caller, reference: str, kind: Literal["certificate", "ca", "crl"]) -> str:
@@ -30,7 +30,8 @@ def read(caller: Caller, reference: str, kind: Literal["certificate", "ca", "crl
     state_dir = caller.services.state_dir
     try:
         rows = caller.store.read(lambda: _secrets(caller.context, reference, kind))
-        pem = _normalized(kind, {name: sealing.unseal(state_dir, row.sealed, row.id) for name, row in rows.items()})
+        parts = {name: sealing.unseal(state_dir, row.sealed, row.id) for name, row in rows.items()}
+        pem = _normalized(caller.context.project_id, kind, parts)
     except Refused as error:
         raise BadRequest(f"Cannot use {reference[:255]} for TLS. {error.message}") from None
     return sealing.seal(caller.services, pem, LABEL)
@@ -60,22 +61,18 @@ def _secrets(context: RequestContext, reference: str, kind: str) -> dict[str, Se
     return rows
 
 
-def _normalized(kind: str, parts: dict[str, bytes]) -> bytes:
-    busy = ApiError(503, "The controller is too busy to check a certificate. Retry the request.")
-    if not _slots.acquire(timeout=TIMEOUT_S):
-        raise busy
+def _normalized(project_id: str, kind: str, parts: dict[str, bytes]) -> bytes:
     try:
-        done = subprocess.run(
-            [sys.executable, "-P", "-m", tls_formats.__name__, kind],
-            input=json.dumps({name: data.hex() for name, data in parts.items()}).encode(),
-            capture_output=True,
-            timeout=TIMEOUT_S,
-            check=False,
-        )
-    except subprocess.TimeoutExpired:
-        raise busy from None
-    finally:
-        _slots.release()
+        with _slots.take(project_id, TIMEOUT_S):
+            done = subprocess.run(
+                [sys.executable, "-P", "-m", tls_formats.__name__, kind],
+                input=json.dumps({name: data.hex() for name, data in parts.items()}).encode(),
+                capture_output=True,
+                timeout=TIMEOUT_S,
+                check=False,
+            )
+    except (SlotsBusy, subprocess.TimeoutExpired):
+        raise ApiError(503, "The controller is too busy to check a certificate. Retry the request.") from None
     if done.returncode == tls_formats.REFUSED:
         raise BadRequest(done.stdout.decode())
     if done.returncode:

@@ -11,7 +11,7 @@ from nova0.controller.errors import BadRequest
 from nova0.controller.formats import validation as v
 from nova0.controller.identity import class_list
 from nova0.system import user_text
-from nova0.system.threads import offload
+from nova0.system.threads import offload_for
 
 _BODY = v.obj(
     {
@@ -35,7 +35,9 @@ def preview(request: Request) -> dict[str, Any]:
     try:
         given = request.body[field]
         text = user_text.decode(base64.b64decode(given, validate=True) if field == "file" else given.encode())
-        parsed = offload(lambda: class_list.parse(text, user_column=request.body.get("user_column")))
+        parsed = offload_for(
+            request.context.project_id, lambda: class_list.parse(text, user_column=request.body.get("user_column"))
+        )
     except ValueError as error:
         raise BadRequest(f"{field}: {error}") from None
     return {"students": [vars(student) for student in parsed.students], "notes": parsed.notes}

@@ -10,7 +10,7 @@ from nova0.controller.api.resource import route
 from nova0.controller.errors import BadRequest
 from nova0.controller.formats import validation as v
 from nova0.system import user_data
-from nova0.system.threads import offload
+from nova0.system.threads import offload_for
 
 _BODY = v.obj({"user_data": {"type": "string", "maxLength": user_data.MAX_FILE_BYTES * 4 // 3}}, ["user_data"])
 
@@ -19,7 +19,9 @@ _BODY = v.obj({"user_data": {"type": "string", "maxLength": user_data.MAX_FILE_B
 def preview(request: Request) -> dict[str, Any]:
     """Return the converted user data and its warnings. The data is base64 in both directions, and is not stored."""
     try:
-        prepared = offload(user_data.prepare, base64.b64decode(request.body["user_data"], validate=True))
+        prepared = offload_for(
+            request.context.project_id, user_data.prepare, base64.b64decode(request.body["user_data"], validate=True)
+        )
     except ValueError as error:
         raise BadRequest(f"user_data: {error}") from None
     warnings = [f"The user data {warning}." for warning in prepared.warnings]

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from typing import TypeVar
 
 import gevent
 
+from nova0 import log
 from nova0.config import CONF
 from nova0.controller.cells import paths
 from nova0.controller.cells.parent import mirror
@@ -22,12 +22,13 @@ from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import ApiError
 from nova0.controller.services import Services
 from nova0.objects.cell import ResourceQuery, ResourceSites
+from nova0.system.fair_share import Slots, SlotsBusy
 
 T = TypeVar("T")
-MAX_CONCURRENT = 32  # Each look-up sends a request to every cell, and any user can start one.
+MAX_CONCURRENT = 64  # Each look-up sends a request to every cell. One project gets half of these slots.
 REFRESH_ATTEMPTS = 3
 _UUID = re.compile("[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
-_running: list[None] = []
+_slots = Slots(MAX_CONCURRENT)
 
 
 def find_server(services: Services, server_id: str) -> bool:
@@ -118,17 +119,11 @@ def _ask_all(services: Services, cells: list[CellRow], ask: Callable[[Link], T])
         except ApiError as error:
             return error
 
-    with _counted():
-        calls = {cell.name: gevent.spawn(ask_one, cell) for cell in cells}
-        return {name: call.get() for name, call in calls.items()}
-
-
-@contextmanager
-def _counted() -> Iterator[None]:
-    if len(_running) >= MAX_CONCURRENT:
-        raise ApiError(503, "Too many requests are searching the cells. Retry shortly.", headers={"Retry-After": "1"})
-    _running.append(None)
     try:
-        yield
-    finally:
-        _running.pop()
+        with _slots.take(log.current_project(), timeout_s=0):
+            calls = {cell.name: gevent.spawn(ask_one, cell) for cell in cells}
+            return {name: call.get() for name, call in calls.items()}
+    except SlotsBusy:
+        raise ApiError(
+            503, "Too many requests are searching the cells. Retry shortly.", headers={"Retry-After": "1"}
+        ) from None

@@ -7,7 +7,7 @@ from nova0.controller.compute import key_formats, keypairs
 from nova0.controller.db.compute_tables import KeypairRow
 from nova0.controller.errors import Forbidden
 from nova0.controller.quota import check
-from nova0.system.threads import offload
+from nova0.system.threads import offload_for
 
 
 @service_call("compute GET /os-keypairs/{id}", needs="any", resource="keypair")
@@ -22,7 +22,7 @@ def create(
     """Import `public_key`, or generate a key pair. Return the row and the generated private key, if any."""
     user, private = owner(caller, user_id), None
     if public_key is None:
-        private, public, fingerprint = offload(keypairs.generate, kind)
+        private, public, fingerprint = offload_for(caller.context.project_id, keypairs.generate, kind)
     else:
         public = key_formats.to_openssh(public_key) if kind == "ssh" else public_key
         fingerprint = keypairs.read_public(public, kind)
