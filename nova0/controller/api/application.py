@@ -22,6 +22,7 @@ from nova0.controller.api.cells import regions
 from nova0.controller.api.resource import ROLES, Route, routes_in, routes_of
 from nova0.controller.api.service import Service
 from nova0.controller.auth.policy import Policy, call_name
+from nova0.controller.db import read_budget
 from nova0.controller.services import Services
 from nova0.controller.specs import registry
 from nova0.controller.specs.model import Mount
@@ -112,6 +113,7 @@ def make_app(services: Services) -> WsgiApp:
     aws_apis = known_apis("[aws] apis", CONF.aws.apis, registry.aws_apis())
     aws = routing.Router(services, [name for name in aws_apis if registry.aws_apis()[name].requires in enabled])
 
+    @read_budget.limited()
     def application(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         path: str = environ["PATH_INFO"]
         environ["nova0.apis"] = apis

@@ -7,6 +7,7 @@
   may run its closure on the calling thread.
 - **A closure may run more than once.** It changes nothing but the store; for all else there are its result,
   `after_commit` and `notify`.
+- A read of an API request has a budget, after which it alone fails with `read_budget.ReadTooCostly`.
 - After an error of the database (IntegrityError) a closure may only raise.
 """
 
@@ -24,9 +25,11 @@ from typing import Any, ClassVar, TypeVar
 
 import peewee
 
+from nova0.controller.db import read_budget
 from nova0.controller.db.migrations import runner
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.steady_clock import SteadyClock
+from nova0.system.fair_share import Slots
 from nova0.system.threads import Job, Precedence, Worker
 
 T = TypeVar("T")
@@ -68,6 +71,10 @@ class StoreDamaged(StoreUnavailable):
     def __init__(self, where: object, what: str, remedy: str = "restore a backup (docs/how-to/restore.md)") -> None:
         super().__init__("the database is damaged", "see `nova0 doctor` and the controller's log", full=False)
         self.args = (f"{where}: {what}: {remedy}",)
+
+
+class _Postponed(Exception):
+    """A read has not run, because a slow read of the same project ended while it was queued."""
 
 
 class Topic(Enum):
@@ -139,6 +146,12 @@ def is_first_in_commit(key: Hashable) -> bool:
     return is_first
 
 
+def check_budget() -> None:
+    """Raise ReadTooCostly if the running read has spent its budget. A long loop without statements must call this."""
+    if budget := _running.get()[1].tags.get("budget"):
+        budget.check()
+
+
 def commits_first() -> None:
     """In a closure of `read`, between two of many rows: leave the interpreter to a commit that is under way."""
     store, job = _running.get()
@@ -161,6 +174,8 @@ class Store(ABC):
         self.publishes_changes = False  # True while the event stream may have listeners.
         self._after: list[Callable[[], None]] = []
         self._subscribers: dict[Topic, list[Callable[[str | None], None]]] = {topic: [] for topic in Topic}
+        self._slow_read_ended: dict[str, float] = {}  # The keys are project IDs.
+        self._postponed = Slots(2)  # A project gets one of these slots.
         self._mark = 0
         self._closed = False
         self._trouble = ""  # what was last logged of a store that takes nothing
@@ -182,11 +197,20 @@ class Store(ABC):
             return self._writer.submit(closure, since=time.monotonic(), after=[])
 
     def read(self, closure: Callable[[], T]) -> T:
-        """Run on one snapshot; a write in it is refused (peewee.DatabaseError). Raises StoreUnavailable."""
+        """Run on one snapshot; a write in it is refused (peewee.DatabaseError). Raises StoreUnavailable, and
+        ReadTooCostly for an API request."""
+        if (budget := read_budget.for_current_request()) is None:
+            return self._read(closure)
+        with contextlib.suppress(_Postponed):
+            return self._read(closure, budget=budget, may_postpone=True)
+        with self._postponed.take(budget.project_id):
+            return self._read(closure, budget=budget)
+
+    def _read(self, closure: Callable[[], T], **tags: Any) -> T:
         reader = min(self._readers, key=self._readers.__getitem__)
         self._readers[reader] += 1
         try:
-            return reader.submit(closure, since=time.monotonic())
+            return reader.submit(closure, since=time.monotonic(), **tags)
         finally:
             self._readers[reader] -= 1
 
@@ -294,6 +318,26 @@ class Store(ABC):
             except Exception as error:  # noqa: BLE001 - `write` raises it.
                 job.error, job.value = error, None
         _running.reset(before)
+
+    def _run_read(self, connection: Connection, job: Job) -> None:
+        """Run a read within its budget, unless it must give way to the reads of other projects."""
+        if (budget := job.tags.get("budget")) is None:
+            self._run(job)
+            return
+        if job.tags["since"] < self._slow_read_ended.get(budget.project_id, 0) and job.tags.get("may_postpone"):
+            job.error = _Postponed()
+            return
+        job.tags["may_postpone"], connection.budget = False, budget
+        budget.start()
+        try:
+            self._run(job)
+        finally:
+            connection.budget = None
+        if budget.used_s() > budget.limit_s * read_budget.SLOW_FRACTION:
+            self._slow_read_ended[budget.project_id] = time.monotonic()
+        if budget.is_exceeded:
+            log.warning("stopped a read of project %s after %.1f s", budget.project_id or "(none)", budget.used_s())
+            job.error, job.value = read_budget.ReadTooCostly(budget.limit_s), None
 
     def _committed(self, jobs: list[Job], mark: int | None) -> None:
         """`mark`: None where they found nothing to write."""

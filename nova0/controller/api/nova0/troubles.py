@@ -8,6 +8,7 @@ import msgspec
 
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.db import read_budget
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.health import issues
 from nova0.controller.hosts import privacy
@@ -23,7 +24,8 @@ def health_issues(request: Request) -> dict[str, Any]:
 def index(request: Request) -> dict[str, Any]:
     """List the same issues as /health-issues, under their former name."""
     context = request.context
-    by_check = issues.find(request.services, lambda check: context.is_admin or check.concerns_servers)
+    with read_budget.limited(not context.is_admin):  # The checks of the whole cloud are internal work.
+        by_check = issues.find(request.services, lambda check: context.is_admin or check.concerns_servers)
     found = [msgspec.to_builtins(issue) for each in by_check.values() for issue in each]
 
     def of_member() -> list[dict[str, Any]]:

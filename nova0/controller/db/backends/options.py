@@ -26,6 +26,14 @@ declare(
             help="Maximum PostgreSQL connections per process. One is used for writes and the others for reads.",
         ),
         cfg.FloatOpt(
+            "store_read_budget_s",
+            default=3.0,
+            min=0.1,
+            max=3600,
+            help="Seconds of work that one database read of an API request may take. The request then fails with HTTP "
+            "503, so that it cannot delay other projects. With PostgreSQL, keep this below store_timeout_s.",
+        ),
+        cfg.FloatOpt(
             "store_timeout_s",
             default=10.0,
             min=0.1,

@@ -91,11 +91,12 @@ class PostgresqlStore(Store):
         def attempt() -> None:
             if connection.is_closed():
                 self._has_everything(connection)
-            connection.begin_reading()
+            connection.begin_reading(jobs[0].tags.get("budget"))
             shared: dict[object, object] = {}
             for job in jobs * (2 if self._twice else 1):
                 job.tags["shared"] = shared
-                self._run(job)
+                connection.limit_statements(job.tags.get("budget"))
+                self._run_read(connection, job)
                 if self._statement_failed(connection, job):
                     connection.abandon()
                     connection.begin_reading()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import time
 from itertools import cycle
 from typing import Any
 
@@ -14,11 +15,14 @@ from psycopg.pq import TransactionStatus
 from psycopg.types.numeric import IntLoader
 
 from nova0.controller.db.backends.postgresql_session import Session
+from nova0.controller.db.read_budget import ReadBudget, ReadTooCostly
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.store import StoreUnavailable
 
 OLDEST = 15
 MAX_PREPARED = 400
+MIN_CHARGED_S = 0.1  # A faster statement is not charged to a budget, because its time is mostly latency and load.
+_CANCELED = "57014"
 # Every transaction that writes holds this table's lock: shared with the others, or alone. LOCK takes no snapshot, so
 # who had to wait sees what those before did.
 BEGIN_ALONE = "BEGIN ISOLATION LEVEL SERIALIZABLE; LOCK TABLE schema_version IN SHARE ROW EXCLUSIVE MODE"
@@ -90,6 +94,7 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
         self.shown = f"postgresql://{place}/{given.get('dbname', '')}"
         self.timeout_s = timeout_s
         self.failure: Exception | None = None
+        self._statement_limit = _statement_limit(None)
         self._options = {
             "target_session_attrs": "read-write",  # of several hosts, the primary
             "connect_timeout": max(2, math.ceil(timeout_s / 3)),
@@ -136,18 +141,37 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
             )
 
     def execute_sql(self, sql: str, params: Any = None) -> Any:
+        if budget := self.budget:
+            budget.check()
         self.statements += 1
+        began = time.monotonic()
         try:
             session = self.connection()
             session.timeout_s = self.timeout_s
             with peewee.__exception_wrapper__:  # type: ignore[attr-defined]
-                return session.run(sql, params)
+                result = session.run(sql, params)
         except peewee.PeeweeException as error:
+            if budget and sqlstate(error) == _CANCELED:
+                budget.server_s += time.monotonic() - began
+                if budget.is_spent():
+                    self.failure = ReadTooCostly(budget.limit_s)
+                    raise self.failure from None
             self.failure = self.failure or error
             raise
+        if budget and (elapsed_s := time.monotonic() - began) > MIN_CHARGED_S:
+            budget.server_s += elapsed_s
+        return result
 
-    def begin_reading(self) -> None:
-        self.execute_sql("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
+    def begin_reading(self, budget: ReadBudget | None = None) -> None:
+        self._statement_limit = _statement_limit(budget)
+        begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY"
+        self.execute_sql(f"{begin}; {self._statement_limit}" if budget else begin)
+
+    def limit_statements(self, budget: ReadBudget | None) -> None:
+        """Let the server cancel each later statement of this read transaction that alone exceeds the budget."""
+        if (wanted := _statement_limit(budget)) != self._statement_limit:
+            self._statement_limit = wanted
+            self.execute_sql(wanted)
 
     def begin_alone(self) -> None:
         if not self._has("schema_version"):
@@ -222,6 +246,10 @@ class PostgresqlConnection(Connection, peewee.PostgresqlDatabase):
 def sqlstate(error: BaseException) -> str:
     """PostgreSQL's code of an error (its manual, appendix A); "" where it is not the server's."""
     return getattr(_cause(error), "sqlstate", None) or ""
+
+
+def _statement_limit(budget: ReadBudget | None) -> str:
+    return f"SET LOCAL statement_timeout = {math.ceil(budget.limit_s * 1000) if budget else 'DEFAULT'}"
 
 
 def _cause(error: Any) -> psycopg.Error | None:

@@ -32,6 +32,7 @@ CACHED_STATEMENTS = 256  # A connection keeps this many prepared statements. A b
 MAX_INLINE_S = 0.020  # A short read that takes longer on the event loop starts again on the reading thread.
 INLINE_PAUSE_S = 0.5  # All short reads then use the thread for this long, which limits the time lost on a slow machine.
 INLINE_CHECK_INSTRUCTIONS = 1000  # SQLite checks that limit after this many instructions, or about 15 wide rows.
+BUDGET_CHECK_INSTRUCTIONS = 100_000  # Each check of a read's budget needs the GIL, for which it may wait.
 
 # SQLite has no sequences, and one writer at a time: nobody waits for this row. `witness` finds it in a journal.
 _NEXT_MARK = "UPDATE fact SET value = CAST(value AS INTEGER) + 1 WHERE name = 'commit_mark' RETURNING value"
@@ -75,6 +76,8 @@ class SqliteConnection(Connection, peewee.SqliteDatabase):
         super().__init__(address, uri=True, pragmas=pragmas, thread_safe=False, cached_statements=CACHED_STATEMENTS)
 
     def execute_sql(self, sql: str, params: Any = None) -> Any:
+        if self.budget:
+            self.budget.check()
         self.statements += 1
         connection = self.connection()
         try:
@@ -83,6 +86,12 @@ class SqliteConnection(Connection, peewee.SqliteDatabase):
         except sqlite3.Error:
             with peewee.__exception_wrapper__:  # type: ignore[attr-defined]
                 raise
+
+    def interrupt_costly_reads(self) -> None:
+        """Let SQLite abort a statement once `budget` is spent."""
+        self.connection().set_progress_handler(
+            lambda: self.budget is not None and self.budget.is_spent(), BUDGET_CHECK_INSTRUCTIONS
+        )
 
     def begin_reading(self) -> None:
         self.execute_sql("BEGIN")
@@ -166,6 +175,7 @@ class SqliteStore(Store):
         self._short_reads_on_thread = 0
         super().__init__(writing, [SqliteConnection(path, write=False)])
         self.read(lambda: DATABASE.schema_version())  # later the process may have no descriptor left
+        self.read(lambda: DATABASE.interrupt_costly_reads())
         with contextlib.suppress(peewee.DatabaseError):  # Without it, all reads use the thread.
             self._inline = InlineConnection(path)
         self._emptying = gevent.spawn(self._empty_journal)
@@ -249,7 +259,7 @@ class SqliteStore(Store):
         shared: dict[object, object] = {}
         for job in jobs:
             job.tags["shared"] = shared
-            self._run(job)
+            self._run_read(connection, job)
 
     def _commit(self, connection: Connection, jobs: list[Job]) -> None:
         self._is_still_there()

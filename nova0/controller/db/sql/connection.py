@@ -6,9 +6,12 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Any, ClassVar
+from typing import TYPE_CHECKING, Any, ClassVar
 
 import peewee
+
+if TYPE_CHECKING:
+    from nova0.controller.db.read_budget import ReadBudget
 
 
 class Result:
@@ -42,6 +45,7 @@ class Connection(peewee.Database, ABC):
     string_agg: ClassVar[str]  # its name of that aggregate function
     shown: str
     statements = 0
+    budget: ReadBudget | None = None  # It limits the read that is running.
 
     @abstractmethod
     def execute_sql(self, sql: str, params: Any = None) -> Any:
