@@ -2,12 +2,17 @@
 
 import json
 
+import gevent
 import pytest
 from cell_tree import tree_of
+from gevent.event import Event
 
 from nova0.cli.cloud import dns_zones
 from nova0.config import CONF
 from nova0.controller.api import paging
+from nova0.controller.api.dns import listing
+from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.db.store import check_budget
 from nova0.controller.dns import administration, contents, tasks, zone_file
 from nova0.controller.dns.tables import POOL_ID, TsigKeyRow, ZoneRow
 from tests.api import test_group_rules
@@ -40,6 +45,10 @@ def add(http, zone, label, type="A", *records):
     return http.post(
         f"{zone}/recordsets", {"name": f"{label}.lab.example.org.", "type": type, "records": records or ["192.0.2.1"]}
     )
+
+
+def upload(http, text="$ORIGIN new.example.\n$GENERATE 1-2 h$ 60 A 192.0.2.1\nh1 60 A 192.0.2.2"):
+    return http("POST", f"{DNS}/zones/tasks/imports", data=text, headers={"Content-Type": "text/dns"})
 
 
 def labels(http, zone, query="type=A"):
@@ -75,16 +84,21 @@ def test_names_keep_their_spelling_and_are_compared_without_case(cloud, zone, no
     http = cloud.demo
     www = f"{zone}/recordsets/{ok(add(http, zone, 'WwW'))['id']}"
     assert ok(http.patch(zone, {"name": "LAB.example.org.", "ttl": 5}))["name"] == "Lab.example.org."
-    assert "(was 192.0.2.1)" in nova0("dns set www.lab.example.org A 192.0.2.2")
+    ok(http.put(www, {"name": "www.lab.example.org.", "ttl": 5}))
     shown = ok(http.get(www))
     assert (shown["name"], shown["zone_name"]) == ("WwW.lab.example.org.", "Lab.example.org.")
     ok(add(http, zone, "db"))
     assert labels(http, zone, "sort_key=name") == ["db", "Lab", "Lab", "WwW"]
     assert labels(http, zone, "name=www.LAB.example.org.") == ["WwW"]
 
-    text = nova0("dns export lab.example.org")
+    own = f"{DNS}/zones/{ok(create(cloud.admin, 'Own.example.'))['id']}"
+    ok(cloud.admin.post(f"{own}/recordsets", {"name": "WWW.Own.example.", "type": "A", "records": ["192.0.2.1"]}))
+    assert "(was 192.0.2.1)" in nova0("dns set www.own.example A 192.0.2.2")
+    assert "WWW.Own.example" in nova0("dns show own.example")
+
+    text = http.get(f"{DNS}/zones/tasks/exports/{ok(http.post(f'{zone}/tasks/export'))['id']}/export").text
     ok(http.delete(zone))
-    task = ok(http("POST", f"{DNS}/zones/tasks/imports", data=text, headers={"Content-Type": "text/dns"}))
+    task = ok(upload(http, text))
     imported = f"{DNS}/zones/{task['zone_id']}"
     assert labels(http, imported, "sort_key=name") == ["db", "Lab", "Lab", "WwW"]
     cloud.store.write(ZoneRow.update(spelling="").execute)  # Release 0.3.0 stored no spelling.
@@ -122,6 +136,7 @@ def test_an_invalid_record_changes_nothing(cloud, zone):
         ("TLSA", "3 1 1 abcd"),
         ("LOC", "1 N 1 E infm"),
         ("LOC", "1 N 1 E 1e30m"),
+        ("LOC", "90 1 N 1 E 1m"),
     ]:
         assert add(cloud.demo, zone, "www", type, record).json()["type"] == "invalid_object", record
     for one in ok(cloud.demo.get(f"{zone}/recordsets"))["recordsets"]:
@@ -155,6 +170,10 @@ def test_lists_are_filtered_sorted_and_paged(cloud, zone):
         "data=192.0.2.1": [],
         "data=192.0.2.1*": ["a1"],
         "status=ERROR": [],
+        "name=*b*b.example*": ["b_2", "bx3"],
+        f"name=b%&data=*.2.*&marker={ids[0]}": ["bx3"],
+        "description=*": [],
+        "data=192.0.2.11*1": [],
         "type=A&sort_key=name&sort_dir=desc&limit=1": ["bx3"],
         f"marker={ids[0]}&limit=1": ["a1"],
     }.items():
@@ -163,16 +182,59 @@ def test_lists_are_filtered_sorted_and_paged(cloud, zone):
         assert cloud.demo.get(f"{zone}/recordsets?{query}").status_code == 400
 
 
-def test_quotas_and_limits_apply_to_requests_and_imports(cloud, zone, monkeypatch):
-    def upload(text="$ORIGIN new.example.\n$GENERATE 1-2 h$ 60 A 192.0.2.1\nh1 60 A 192.0.2.2"):
-        return cloud.demo("POST", f"{DNS}/zones/tasks/imports", data=text, headers={"Content-Type": "text/dns"})
+def test_a_filter_needs_no_like_and_a_request_has_a_read_budget(cloud, zone, monkeypatch):
+    ok(add(cloud.demo, zone, "_1._tcp", "TLSA", f"3 0 0 {'a' * 8000}"))
+    execute, statements = (reader := cloud.store._connections[1]).execute_sql, []
+    monkeypatch.setattr(reader, "execute_sql", lambda sql, *more: statements.append(sql) or execute(sql, *more))
+    assert labels(cloud.demo, zone, f"data=*{'a' * 4000}b*") == []
+    assert labels(cloud.demo, zone, f"data=3*{'A' * 4000}*") == ["_1"]
+    assert statements and not any("LIKE" in one for one in statements)
+    monkeypatch.setattr(listing, "check_budget", lambda: setattr(DATABASE.budget, "server_s", 1e6) or check_budget())
+    answer = cloud.demo.get(f"{zone}/recordsets?name=*")
+    assert answer.status_code == 503 and "store_read_budget_s" in answer.text and cloud.demo.get(zone).ok
 
+
+def test_a_projects_imports_do_not_delay_those_of_others(cloud, zone, monkeypatch):
+    def offload(function, *args):
+        if function is zone_file.read and b"slow" in args[0]:
+            release.wait()
+        return function(*args)
+
+    release = Event()
+    monkeypatch.setattr(tasks, "offload", offload)
+    slow = [gevent.spawn(upload, cloud.demo, f"$ORIGIN slow{number}.example.\na 60 A 192.0.2.1") for number in range(5)]
+    try:
+        assert gevent.wait(slow, count=1)[0].value.status_code == 429
+        imported = ok(upload(cloud.stranger, "$ORIGIN quick.example.\na 60 A 192.0.2.1"))
+        export = ok(cloud.stranger.post(f"{DNS}/zones/{imported['zone_id']}/tasks/export"))
+        assert "a.quick.example." in cloud.stranger.get(f"{DNS}/zones/tasks/exports/{export['id']}/export").text
+    finally:
+        release.set()
+    assert sorted(one.get().status_code for one in slow) == [202] * 4 + [429]
+
+
+def test_an_import_stops_at_the_first_record_over_a_quota(cloud):
+    text = "$ORIGIN big.example.\n$GENERATE 1-101 a 60 TXT $\nbad A x"
+    message = ok(upload(cloud.demo, text))["message"]
+    assert message.startswith("line 2: Quota exceeded for recordset_records: 101 are needed")
+    assert "line 2" in ok(upload(cloud.demo, "$ORIGIN big.example.\na 60 LOC 1 N 1 E infm"))["message"]
+
+
+@pytest.mark.full
+def test_the_largest_import_keeps_the_limit_on_the_writers_time(cloud, zone):
+    task = ok(upload(cloud.demo, "$ORIGIN big.example.\n$GENERATE 1-20000 h$ 60 A 192.0.2.1"))
+    assert labels(cloud.demo, f"{DNS}/zones/{task['zone_id']}", "name=h*&limit=3") == ["h1", "h2", "h3"]
+
+
+def test_quotas_and_limits_apply_to_requests_and_imports(cloud, zone, monkeypatch):
     path = f"{DNS}/quotas/{cloud.demo.project_id}"
     ok(add(cloud.demo, zone, "www"))
     monkeypatch.setattr(tasks, "MAX_TASKS", 2)
     for name in ("zone_recordsets", "zone_records", "recordset_records"):
         ok(cloud.admin.patch(path, {name: 1, "api_export_size": 1}))
-        assert name in add(cloud.demo, zone, "db", "A", "192.0.2.1", "192.0.2.2").text and name in upload().text
+        assert (
+            name in add(cloud.demo, zone, "db", "A", "192.0.2.1", "192.0.2.2").text and name in upload(cloud.demo).text
+        )
         assert cloud.demo.post(f"{zone}/tasks/export").status_code == 413
         ok(cloud.admin.delete(path))
     assert "DNS message" in add(cloud.demo, zone, "big", "TXT", *(f'"{number:255}" ' * 30 for number in range(9))).text
@@ -181,7 +243,7 @@ def test_quotas_and_limits_apply_to_requests_and_imports(cloud, zone, monkeypatc
     monkeypatch.setattr(administration, "MAX_ROWS", 0)
     assert {
         one.status_code
-        for one in (add(cloud.demo, zone, "db"), upload(), cloud.admin.post(f"{DNS}/tlds", {"name": "a"}))
+        for one in (add(cloud.demo, zone, "db"), upload(cloud.demo), cloud.admin.post(f"{DNS}/tlds", {"name": "a"}))
     } == {413}
     assert [
         ok(cloud.demo.get(f"{DNS}/{one}"))["metadata"]["total_count"] for one in ("zones", "zones/tasks/imports")

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from functools import partial
+from itertools import chain
 from pathlib import Path
+from typing import Any
 
 from nova0.config import CONF
-from nova0.controller.db.base_table import now, placeholders
+from nova0.controller.db.base_table import new_id, now, placeholders
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Store
 from nova0.controller.dns import quotas, serving, syntax
@@ -17,6 +19,11 @@ from nova0.controller.errors import ApiError, BadRequest, Conflict, Forbidden
 ZONE = "zone"  # This is the source of the SOA and NS record sets.
 MAX_ZONE_BYTES, MAX_SET_BYTES = 4 << 20, 60_000
 REFRESH_S, RETRY_S, EXPIRE_S, NEGATIVE_TTL_S = 300, 60, 14 * 86400, 60
+_ROWS_PER_INSERT = 250
+_INSERT = """
+    INSERT INTO dns_recordset (id, name, spelling, "type", ttl, records, wire, "count", size,
+    zone_id, project_id, serial, source, version, created_at) VALUES
+"""
 _USAGE = """
     SELECT count(*), coalesce(sum("count"), 0), coalesce(sum(size), 0) FROM dns_recordset
     WHERE zone_id = ? AND source != ?
@@ -61,7 +68,7 @@ def check(zone: ZoneRow, row: RecordSetRow, records: Records) -> None:
             and not (row.name == child.name and row.type in ("NS", "DS"))
         ):
             raise BadRequest(f"{row.name} belongs in the zone {child.name}", "invalid_recordset_location")
-    check_records(row.type, records)
+    check_set_size(row.type, len(records), sum(map(message_bytes, records)))
 
 
 def remove(zone: ZoneRow, row: RecordSetRow) -> None:
@@ -82,10 +89,15 @@ def check_neighbors(name: str, type: str, existing_types: list[str]) -> None:
         raise BadRequest(f"{name} cannot have both a CNAME and other records.", "invalid_recordset_location")
 
 
-def check_records(type: str, records: Records) -> None:
-    if type == "CNAME" and len(records) > 1:
+def message_bytes(wire: str) -> int:
+    """Return the size of a record in a DNS message."""
+    return len(wire) // 2 + 12
+
+
+def check_set_size(type: str, count: int, size_bytes: int) -> None:
+    if type == "CNAME" and count > 1:
         raise BadRequest("A name can have only one CNAME record.")
-    if sum(len(one) // 2 + 12 for one in records) > MAX_SET_BYTES:
+    if size_bytes > MAX_SET_BYTES:
         raise syntax.invalid(f"A record set must fit in a DNS message of {MAX_SET_BYTES} bytes")
 
 
@@ -98,7 +110,11 @@ def admit(zone: ZoneRow, changes: list[tuple[RecordSetRow, Records]]) -> None:
         zone_recordsets=(sets, sum(not row.version for row, _ in changes)),
         zone_records=(count, sum(len(new) - row.count for row, new in changes)),
     )
-    if size + sum(_size(row, new) - row.size for row, new in changes) > MAX_ZONE_BYTES:
+    _check_zone_size(size + sum(_size(row, new) - row.size for row, new in changes))
+
+
+def _check_zone_size(size_bytes: int) -> None:
+    if size_bytes > MAX_ZONE_BYTES:
         raise ApiError(
             413, f"The names and records of a zone can have at most {MAX_ZONE_BYTES >> 20} MiB.", kind="over_quota"
         )
@@ -116,6 +132,27 @@ def write(zone: ZoneRow, row: RecordSetRow, records: Records) -> RecordSetRow:
     return row
 
 
+def encode(sets: list[tuple[RecordSetRow, Records]], zone_ttl: int) -> list[tuple[Any, ...]]:
+    """Convert the checked record sets of a new zone for `insert`, before the transaction. Raise ApiError."""
+    sizes, as_json = [_size(row, records) for row, records in sets], RecordSetRow.records.db_value
+    _check_zone_size(sum(sizes))
+    return [
+        (new_id(), row.name, row.spelling, row.type, None if row.ttl == zone_ttl else row.ttl,
+         as_json([*records.values()]), as_json([*records]), len(records), size)
+        for (row, records), size in zip(sets, sizes, strict=True)
+    ]  # fmt: skip
+
+
+def insert(zone: ZoneRow, encoded: list[tuple[Any, ...]]) -> None:
+    """Store the result of `encode` in a new zone. This is much faster than `write` for many record sets."""
+    common, began = (zone.id, zone.project_id, zone.serial, "", 1), now()
+    rows = [(*one, *common, began + number * 1e-6) for number, one in enumerate(encoded)]  # Lists keep this order.
+    for start in range(0, len(rows), _ROWS_PER_INSERT):
+        some = rows[start : start + _ROWS_PER_INSERT]
+        marks = ", ".join([placeholders(len(some[0]))] * len(some))
+        RecordSetRow.write(_INSERT + marks, list(chain.from_iterable(some)))
+
+
 def publish(zone: ZoneRow) -> None:
     """Save a zone with the next serial, and notify the name servers."""
     if zone.serial:
@@ -128,7 +165,9 @@ def publish(zone: ZoneRow) -> None:
         ("SOA", [f"{servers[0]} {syntax.mailbox(zone.email)} {zone.serial % 2**32} {timers}"]),
         ("NS", servers),
     ):
-        row = find(zone, zone.name, type) or RecordSetRow(name=zone.name, spelling=zone.spelling, type=type, source=ZONE)
+        row = find(zone, zone.name, type) or RecordSetRow(
+            name=zone.name, spelling=zone.spelling, type=type, source=ZONE
+        )
         if row.records != texts:
             write(zone, row, syntax.records(type, texts))
     serving.changed()

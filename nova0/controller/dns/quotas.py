@@ -19,8 +19,13 @@ def limits_of(project_id: str) -> dict[str, int]:
 
 def admit(project_id: str, **amounts: tuple[int, int]) -> None:
     """Raise ApiError inside a transaction unless each pair of a used and an additional amount fits."""
+    check(limits_of(project_id), **amounts)
+
+
+def check(limits: Mapping[str, int], **amounts: tuple[int, int]) -> None:
+    """Raise ApiError unless each pair of a used and an additional amount fits these limits."""
     used, more = ({name: pair[index] for name, pair in amounts.items()} for index in (0, 1))
-    for one in enforcement.exceeded(limits_of(project_id), more, lambda: used):
+    for one in enforcement.exceeded(limits, more, lambda: used):
         message = (
             f"Quota exceeded for {one.resource}: {one.used + one.requested} are needed, and the limit is {one.limit}."
         )

@@ -8,7 +8,7 @@ from nova0.controller.caller import Caller, service_call, transactional
 from nova0.controller.dns import contents, syntax, zones
 from nova0.controller.dns.tables import RecordSetRow, ZoneRow
 from nova0.controller.errors import BadRequest, Forbidden
-from nova0.system.threads import offload
+from nova0.system.threads import offload_for
 
 Found = tuple[RecordSetRow, ZoneRow]
 
@@ -22,7 +22,7 @@ def get(caller: Caller, zone_id: str | None, id: str) -> Found:
 def create(caller: Caller, zone_id: str, *, name: str, type: str, records: list[str], **columns: Any) -> Found:
     name, type, columns["spelling"] = syntax.name(name, allows_wildcard=True), type.upper(), name
     syntax.check_owner(caller.store.read(lambda: zones.visible(caller, zone_id)).name, name, type)
-    parsed = offload(syntax.records, type, records)
+    parsed = offload_for(caller.context.project_id, syntax.records, type, records)
 
     def closure() -> Found:
         zone = zones.visible(caller, zone_id)
@@ -42,7 +42,7 @@ def update(caller: Caller, zone_id: str, id: str, *, records: list[str] | None =
     old, _ = caller.store.read(lambda: _changeable(caller, zone_id, id))
     if (columns.pop("name", old.name).lower(), columns.pop("type", old.type).upper()) != (old.name, old.type):
         raise syntax.invalid("The name and the type of a record set cannot be changed")
-    parsed = None if records is None else offload(syntax.records, old.type, records)
+    parsed = None if records is None else offload_for(caller.context.project_id, syntax.records, old.type, records)
 
     def closure() -> Found:
         row, zone = _changeable(caller, zone_id, id)

@@ -86,7 +86,7 @@ def records(type: str, texts: list[str]) -> Records:
 
 
 def to_wire(record: Any) -> str:
-    """Return a parsed record in canonical wire format. Raise ValueError for what the library does not check."""
+    """Return a parsed record in canonical wire format. Raise an exception for what the parser does not check."""
     if record.rdtype.name == "TLSA" and _TLSA_BYTES.get(record.mtype, len(record.cert)) != len(record.cert):
         raise ValueError(f"the matching type {record.mtype} needs {_TLSA_BYTES[record.mtype]} bytes")
     if (
@@ -95,7 +95,9 @@ def to_wire(record: Any) -> str:
         and not all(one.startswith((b"h2", b"h3", b"http/")) for one in alpn.ids)
     ):
         raise ValueError("alpn must name versions of HTTP, such as h2")
-    return str(record.to_digestable().hex())
+    wire: bytes = record.to_digestable()
+    dns.rdata.from_wire("IN", record.rdtype, wire, 0, len(wire))  # An export must be able to decode the record.
+    return wire.hex()
 
 
 def to_text(type: str, wire: str) -> str:

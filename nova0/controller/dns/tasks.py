@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from typing import Any
 
-from gevent.lock import BoundedSemaphore
-
 from nova0.controller.caller import Caller, service_call, transactional
 from nova0.controller.dns import contents, quotas, zone_file, zones
 from nova0.controller.dns.tables import RecordSetRow, ZoneRow, ZoneTaskRow
 from nova0.controller.errors import ApiError
 from nova0.objects.fields import one_line
+from nova0.system.fair_share import Slots, SlotsBusy
 from nova0.system.threads import offload
 
 MAX_TASKS = 100  # A project keeps this many of its latest tasks.
-MAX_CONCURRENT, MAX_WARNINGS = 4, 10
-_slots, _parsing = BoundedSemaphore(MAX_CONCURRENT), BoundedSemaphore()
+MAX_WARNINGS = 10
+_imports = Slots(8)  # Each import keeps its file in memory. One project gets four of these slots.
+_parsers, _exports = Slots(2), Slots(2)
 
 
 @service_call("dns POST /zones/tasks/imports", needs="member", resource="zone_import")
@@ -24,26 +24,23 @@ def import_zone(caller: Caller, raw: bytes, name: str = "", **columns: Any) -> Z
 
     def closure() -> ZoneTaskRow:
         zone = zones.insert(caller, found.spelling, found.email, ttl=found.ttl, **columns)
-        changes = [
-            (RecordSetRow(**row.__data__ | {"ttl": None if row.ttl == zone.ttl else row.ttl}), records)
-            for sets in found.sets.values()
-            for row, records in sets.values()
-        ]
-        contents.admit(zone, changes)
-        for row, records in changes:
-            contents.write(zone, row, records)
+        contents.insert(zone, encoded)
         warnings = sorted(found.warnings, key=lambda one: one.count("."))  # Those without a name come first.
         if rest := warnings[MAX_WARNINGS:]:
             warnings[MAX_WARNINGS:] = [f"{len(rest)} more names lack a trailing dot."]
         message = " Warning: ".join([f"{zone.spelling} imported", *warnings])
         return _record(caller, "import", zone_id=zone.id, message=message)
 
-    if _slots.locked():
-        raise ApiError(429, "Too many imports are running. Try again.", headers={"Retry-After": "5"})
+    limits = caller.store.read(lambda: quotas.limits_of(caller.project_id))
     try:
-        with _slots, _parsing:
-            found = offload(zone_file.read, raw, name)
-        return caller.store.write(closure)
+        with _imports.take(caller.project_id, timeout_s=0):
+            with _parsers.take(caller.project_id):
+                found = offload(zone_file.read, raw, name, limits)
+                sets = [one for by_type in found.sets.values() for one in by_type.values()]
+                encoded = offload(contents.encode, sets, found.ttl)
+            return caller.store.write(closure)
+    except SlotsBusy:
+        raise ApiError(429, "Too many imports are running. Try again.", headers={"Retry-After": "5"}) from None
     except (ValueError, ApiError) as error:
         cause = one_line(str(error))
     return caller.store.write(lambda: _record(caller, "import", status="ERROR", message=cause))
@@ -62,9 +59,9 @@ def exported_file(caller: Caller, id: str) -> str:
 
     def closure() -> tuple[ZoneRow, list[RecordSetRow]]:
         zone = _exportable(caller, find(caller, "export", id).zone_id or "")
-        return zone, RecordSetRow.where("zone_id = ?", zone.id, names=("name", "type", "ttl", "wire"))
+        return zone, RecordSetRow.where("zone_id = ?", zone.id, names=("name", "spelling", "type", "ttl", "wire"))
 
-    with _parsing:
+    with _exports.take(caller.context.project_id):  # A request that waits has not read its zone into memory yet.
         return offload(zone_file.write, *caller.store.read(closure))
 
 

@@ -8,15 +8,17 @@ from typing import Any
 import msgspec
 
 from nova0.controller.api import paging
+from nova0.controller.api.dns.patterns import Pattern
 from nova0.controller.api.request import Request
+from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.db.store import check_budget
 from nova0.controller.dns.syntax import MAX_TTL
 from nova0.controller.dns.tables import spelled
 from nova0.controller.errors import BadRequest
 from nova0.controller.formats import validation as v
 from nova0.controller.formats.times import iso_micro_z
 
-MAX_WILDCARDS = 4
 TTL = {"type": "integer", "minimum": 0, "maximum": MAX_TTL}
 DESCRIPTION = {"type": ["string", "null"], "maxLength": 160}
 RESOURCE = {"id": str, "links": dict}
@@ -62,20 +64,30 @@ def page(
     limit = (0 if query.get("limit") == "max" else paging.limit_of(query)) or paging.MAX_LIMIT
     allowed = [one for one in _SORT_KEYS if one in table._meta.fields]
     sort_key, way = paging.sort_keys(query, [("created_at", "asc")], allowed)[0]
-    for one in filters.keys() & set(query):
-        where += f" AND lower({filters[one]}) LIKE lower(?) ESCAPE '!'"
-        values.append(_pattern(query.get(one) or "", is_in_list=one == "data"))
+    patterns = {one: Pattern(query.get(one) or "") for one in filters.keys() & set(query)}
+    for one, pattern in list(patterns.items()):
+        if len(pattern.parts) == 1 and one != "data":  # The database compares whole values faster.
+            where += f" AND lower({filters[one]}) = lower(?)"
+            values.append(query.get(one) or "")
+            del patterns[one]
 
     def closure() -> dict[str, Any]:
-        [(total,)] = DATABASE.rows(f"SELECT count(*) FROM {name} WHERE {where}", values)  # noqa: S608
-        order, after, start = _SORT_KEYS[sort_key], "", ()
+        order, after, start = _SORT_KEYS[sort_key], "TRUE", ()
         if marker := query.get("marker"):
             if not (found := DATABASE.rows(f"SELECT {order}, id FROM {name} WHERE id = ?", (marker,))):  # noqa: S608
                 raise BadRequest(f"The marker {marker} does not exist.", "invalid_marker")
-            after, start = f"AND ({order}, id) {'>' if way == 'asc' else '<'} (?, ?)", found[0]
-        rows, more = paging.cut(
-            table.where(f"{where} {after} ORDER BY {order} {way}, id {way} LIMIT ?", *values, *start, limit + 1), limit
-        )
+            after, start = f"({order}, id) {'>' if way == 'asc' else '<'} (?, ?)", found[0]
+        ordered = f"ORDER BY {order} {way}, id {way}"
+        if patterns:
+            texts = ", ".join(filters[one] for one in patterns)
+            select = f"SELECT id, {after}, {texts} FROM {name} WHERE {where} {ordered}"  # noqa: S608
+            matching = [one for one in DATABASE.rows(select, (*start, *values)) if _matches(patterns, one[2:])]
+            total, ids = len(matching), [id for id, is_after, *_ in matching if is_after][: limit + 1]
+            selected = table.where(f"id IN {placeholders(len(ids))} {ordered}", *ids)
+        else:
+            [(total,)] = DATABASE.rows(f"SELECT count(*) FROM {name} WHERE {where}", values)  # noqa: S608
+            selected = table.where(f"{where} AND {after} {ordered} LIMIT ?", *values, *start, limit + 1)
+        rows, more = paging.cut(selected, limit)
         links = {"self": request.prefix + request.path} | (
             {"next": paging.next_url(request, rows[-1].id, limit)} if more else {}
         )
@@ -84,9 +96,10 @@ def page(
     return request.store.read(closure)
 
 
-def _pattern(text: str, *, is_in_list: bool) -> str:
-    """Convert a filter, in which * and % are wildcards, to a pattern for a text or for an item of a JSON list."""
-    if "\0" in text or text.count("*") + text.count("%") > MAX_WILDCARDS:
-        raise BadRequest(f"A filter can have at most {MAX_WILDCARDS} wildcards, and no null character.")
-    text = f"*{msgspec.json.encode(text).decode()}*" if is_in_list else text
-    return text.replace("!", "!!").replace("_", "!_").replace("*", "%")
+def _matches(patterns: Mapping[str, Pattern], texts: Sequence[str | None]) -> bool:
+    """Compare the values of one row. The filter `data` needs one matching record in a JSON list."""
+    check_budget()
+    return all(
+        text is not None and any(map(pattern.matches, msgspec.json.decode(text) if name == "data" else [text]))
+        for (name, pattern), text in zip(patterns.items(), texts, strict=True)
+    )
