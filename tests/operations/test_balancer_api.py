@@ -1,9 +1,13 @@
 """The rules of the Load Balancer API, and the views that its hosts receive."""
 
+from functools import partial
+
 import pytest
 
 from nova0.controller import tls
-from nova0.controller.balancer import change, consistency, placement
+from nova0.controller.api.balancer import views as api_views
+from nova0.controller.balancer import change, consistency, placement, service, validation
+from nova0.controller.db import store
 from nova0.controller.network import views
 from nova0.objects.network.balancers import MAX_PARTS
 from tests.operations import balancers
@@ -197,6 +201,44 @@ def test_lists_are_filtered_and_paged(api):
         assert [one["name"] for one in api("GET", f"loadbalancers?{query}")] == names.split()
     assert len(api("GET", f"pools?loadbalancer_id={made[0]['id']}")) == 1
     api.refused(400, "colour", "GET", "pools?colour=red")
+
+
+def test_a_page_formats_only_its_own_pools(api, monkeypatch):
+    made = [api.create(pools=[POOL | {"name": f"{name}{number}"} for number in range(3)]) for name in "ab"]
+    monkeypatch.setattr(service, "PARTS_PER_READ", 1)
+    ids, formatted, resource = [one["id"] for one in api("GET", "pools")], set(), api_views.resource
+    assert ids == [pool["id"] for one in made for pool in one["pools"]]
+    monkeypatch.setattr(api_views, "resource", lambda *args: formatted.add(args[2].id) or resource(*args))
+    assert [one["id"] for one in api("GET", f"pools?limit=2&marker={ids[2]}")] == ids[3:5]
+    assert formatted == set(ids[2:6])
+    assert [one["id"] for one in api("GET", f"pools?limit=2&marker={ids[5]}&page_reverse=true")] == ids[3:5]
+    assert [one["name"] for one in api("GET", "pools?limit=1&name=b2")] == ["b2"]
+
+
+def test_expressions_and_ciphers_are_checked_outside_transactions(api, monkeypatch):
+    def record(function, *args):
+        in_transaction.append(store._running.get(None) is not None)
+        return function(*args)
+
+    in_transaction = []
+    for name in ("_check_expression", "_check_ciphers"):
+        monkeypatch.setattr(validation, name, partial(record, getattr(validation, name)))
+    rules = [RULE | {"compare_type": "REGEX", "value": "^/(?!api)"}, RULE | {"value": "("}]
+    pool = POOL | {"tls_enabled": True, "tls_ciphers": "AES256"}
+    policy = {"action": "REDIRECT_TO_POOL", "redirect_pool": pool, "rules": rules}
+    made = api.create(pools=[pool], listeners=[{"protocol": "HTTP", "protocol_port": 80, "l7policies": [policy]}])
+    [policy] = made["listeners"][0]["l7policies"]
+    regex, plain = (f"l7policies/{policy['id']}/rules/{one['id']}" for one in policy["rules"])
+    api.refused(400, "regular expression", "PUT", plain, rule={"compare_type": "REGEX"})
+    api.refused(400, "regular expression", "PUT", regex, rule={"value": r"(?i)[\x00-\uffff]"})
+    assert in_transaction == [False] * 4
+
+
+@pytest.mark.full
+def test_the_largest_load_balancer_keeps_the_limit_on_the_writers_time(api):
+    rules = [RULE | {"compare_type": "REGEX", "value": f"(?i){number}" + r"[\0-\xff]" * 25} for number in range(48)]
+    listener = {"protocol": "HTTP", "protocol_port": 80, "l7policies": [{"action": "REJECT", "rules": rules}] * 18}
+    assert len(api.create(listeners=[listener], pools=[POOL | {"tls_enabled": True}] * 1000)["pools"]) == 1000
 
 
 def test_the_subnets_of_a_load_balancer_are_limited(api):

@@ -19,7 +19,7 @@ FUNCTIONS = {"compile", "match", "fullmatch", "search", "sub", "subn", "split", 
 # of what its own machine or the build says, line by line, or made of parts that are escaped
 MADE = {
     "nova0/controller/federation/mapping_rules.py": 1,  # RE2 compiles the administrator's patterns.
-    "nova0/controller/balancer/settings.py": 1,  # This checks the syntax of a short L7 rule, and never matches it.
+    "nova0/controller/balancer/validation.py": 1,  # This checks the syntax of a short L7 rule, and never matches it.
     "nova0/controller/auth/aws_policy/conditions.py": 1,  # fnmatch translates wildcards, and the text is bounded.
     "nova0/controller/auth/aws_policy/document.py": 2,  # These come from constants.
     "nova0/disk_image/unpacking/detection.py": 2,  # These contain a constant list of suffixes.

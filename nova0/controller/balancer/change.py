@@ -85,7 +85,7 @@ class Change:
 
     def update(self, part: Part, changes: Values) -> None:
         kind = KINDS[part.kind]
-        self._store(part, kind.merge(part.settings, _with_consequences(kind, part.settings, changes)))
+        self._store(part, merged(kind, part.settings, changes))
         self._renumber(part)
 
     def remove(self, part: Part) -> None:
@@ -147,6 +147,11 @@ class Change:
             if one.settings["position"] != position:
                 one.settings["position"] = position
                 Part.change({"id": one.id}, settings=one.settings)
+
+
+def merged(kind: Kind, current: Values, changes: Values) -> Values:
+    """Return the settings of a part after an update, or raise BadRequest."""
+    return kind.merge(current, _with_consequences(kind, current, changes))
 
 
 def _with_consequences(kind: Kind, current: Values, changes: Values) -> Values:

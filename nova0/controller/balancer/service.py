@@ -5,17 +5,21 @@ One function serves all kinds. Most take a function that formats the result insi
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import math
+from collections import defaultdict
+from collections.abc import Callable
+from functools import partial
 from typing import Any, TypeVar
 
-from nova0.controller.balancer import addresses, certificates, placement, profiles, quotas, settings
-from nova0.controller.balancer.change import Change, objects, own_values
+from nova0.controller.balancer import addresses, certificates, placement, profiles, quotas, settings, validation
+from nova0.controller.balancer.change import Change, merged, objects, own_values
 from nova0.controller.balancer.consistency import endpoint
 from nova0.controller.balancer.kinds import BALANCER, LISTENER, MEMBER, POOL, Kind
 from nova0.controller.balancer.settings import Values
 from nova0.controller.balancer.tables import BalancerRow
 from nova0.controller.balancer.tree import Node, Part, Tree, begin_revision, find
 from nova0.controller.caller import Caller
+from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Topic, notify
 from nova0.controller.errors import BadRequest, Conflict, Forbidden
 from nova0.controller.network import balancer_ports
@@ -23,30 +27,46 @@ from nova0.controller.network.service import access
 
 T = TypeVar("T")
 Format = Callable[[Tree, Node], T]
+PARTS_PER_READ = 1000
 
 
 def visible(
-    caller: Caller, kind: Kind, format: Format[T], *, parent_id: str = "", project_id: str = "", balancer_id: str = ""
+    caller: Caller,
+    kind: Kind,
+    format: Format[T],
+    *,
+    parent_id: str = "",
+    project_id: str = "",
+    balancer_id: str = "",
+    window: Callable[[list[str]], list[str]] | None = None,
 ) -> list[T]:
-    """Return the resources of a kind, the oldest first. By default, an administrator gets those of all projects."""
+    """Return the resources of a kind, the oldest first. By default, an administrator gets those of all projects.
+
+    `window` receives all IDs, and returns those of one page. Without it, a long list takes several transactions.
+    """
     caller = kind.authorize(caller, "GET")
     if project_id and not caller.context.can_see(project_id):
         raise Forbidden("project_id: only an administrator can list the resources of another project.")
     owner = project_id if caller.context.is_admin else caller.project_id
 
-    def transaction() -> list[T]:
-        if kind.parent and parent_id:
-            tree = find(caller, kind.parent, parent_id)
-            return [format(tree, one) for one in tree.children(tree.node(parent_id), kind)]
-        found: list[tuple[float, T]] = []
-        for tree in map(
-            Tree, BalancerRow.where("? IN ('', project_id) AND ? IN ('', id) ORDER BY id", owner, balancer_id)
-        ):
-            nodes: Sequence[Node] = [tree.row] if kind is BALANCER else tree.all(kind)
-            found += [(one.created_at, format(tree, one)) for one in nodes]
-        return [one for _, one in sorted(found, key=lambda pair: pair[0])]
+    def children(parent: Kind) -> list[T]:
+        tree = find(caller, parent, parent_id)
+        return [format(tree, one) for one in tree.children(tree.node(parent_id), kind)]
 
-    return caller.store.read(transaction)
+    def begin() -> tuple[list[str], dict[str, T], list[tuple[str, list[str]]]]:
+        balancer_of = _balancers_by_id(kind, owner, balancer_id)
+        ids, wanted = window(list(balancer_of)) if window else list(balancer_of), defaultdict(list)
+        for id in ids:
+            wanted[balancer_of[id]].append(id)
+        return ids, *_format_some(list(wanted.items()), format, math.inf if window else PARTS_PER_READ)
+
+    if kind.parent and parent_id:
+        return caller.store.read(partial(children, kind.parent))
+    ids, found, remaining = caller.store.read(begin)
+    while remaining:
+        more, remaining = caller.store.read(partial(_format_some, remaining, format, PARTS_PER_READ))
+        found |= more
+    return [found[id] for id in ids if id in found]
 
 
 def get(caller: Caller, kind: Kind, id: str, format: Format[T], parent_id: str = "") -> T:
@@ -59,6 +79,7 @@ def create(caller: Caller, kind: Kind, values: Values, format: Format[T], parent
     caller = kind.authorize(caller, "POST")
     if (parent := kind.parent) and any(certificates.references(values)):  # Check the owner before any secret.
         caller.store.read(lambda: _pop_parents(caller, kind, parent, dict(values), parent_id))
+    validation.check(caller, kind, values)
     sealed = certificates.read(caller, values)
 
     def transaction(caller: Caller) -> T:
@@ -76,7 +97,10 @@ def create(caller: Caller, kind: Kind, values: Values, format: Format[T], parent
 
 def update(caller: Caller, kind: Kind, id: str, changes: Values, format: Format[T], parent_id: str = "") -> T:
     caller = kind.authorize(caller, "PUT", "/<id>")
-    if any(certificates.references(changes)):
+    if kind in validation.CHECKED_KINDS:
+        current = caller.store.read(lambda: find(caller, kind, id, parent_id).node(id).settings)
+        validation.check(caller, kind, merged(kind, current, changes))
+    elif any(certificates.references(changes)):
         caller.store.read(lambda: find(caller, kind, id, parent_id))
     sealed = certificates.read(caller, changes)
 
@@ -202,3 +226,27 @@ def _insert_part(caller: Caller, kind: Kind, parent: Kind, values: Values, paren
             raise Conflict(f"Listener {listener_id} already has the default pool {other}.")
         change.update(tree.parts[listener_id], {"default_pool_id": part.id})
     return change, part
+
+
+def _balancers_by_id(kind: Kind, owner: str, balancer_id: str) -> dict[str, str]:
+    """Map the ID of each resource, the oldest first, to its load balancer. An empty argument selects all."""
+    table, column = ("balancer", "id") if kind is BALANCER else ("balancer_part", "balancer_id")
+    wanted = {"project_id": owner, column: balancer_id, "kind": "" if kind is BALANCER else kind.name}
+    where = " AND ".join(f"{name} = ?" for name, value in wanted.items() if value) or "TRUE"
+    query = f"SELECT id, {column} FROM {table} WHERE {where} ORDER BY created_at, {column}, id"  # noqa: S608
+    return dict(DATABASE.rows(query, list(filter(None, wanted.values()))))
+
+
+def _format_some(
+    wanted: list[tuple[str, list[str]]], format: Format[T], max_parts: float
+) -> tuple[dict[str, T], list[tuple[str, list[str]]]]:
+    """Format resources, which are grouped by load balancer, until `max_parts` were read. Also return the rest."""
+    found: dict[str, T] = {}
+    for position, (balancer_id, ids) in enumerate(wanted):
+        if max_parts <= 0:
+            return found, wanted[position:]
+        if row := BalancerRow.one("id", balancer_id):
+            tree = Tree(row)
+            found |= {id: format(tree, tree.node(id)) for id in ids if id == row.id or id in tree.parts}
+            max_parts -= 1 + len(tree.parts)
+    return found, []

@@ -1,9 +1,11 @@
-"""The attributes that clients set, with their types, their defaults and the rules within one resource."""
+"""The attributes that clients set, with their types, their defaults and the rules within one resource.
+
+These rules run inside write transactions, so a costly one belongs in validation.py.
+"""
 
 from __future__ import annotations
 
 import re
-import ssl
 from collections.abc import Mapping
 from ipaddress import ip_address, ip_network
 from typing import Annotated, Any, Literal, get_args
@@ -106,11 +108,6 @@ class WithTls(Resource, kw_only=True):
         self.alpn_protocols = self.alpn_protocols or ["h2", "http/1.1", "http/1.0"]
         minors = {get_args(types.TlsVersion).index(one) for one in self.tls_versions}
         require(max(minors) - min(minors) < len(minors), "tls_versions must be consecutive")
-        if older := [one for one in self.tls_ciphers.split(":") if not one.startswith("TLS_")]:
-            try:
-                ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).set_ciphers(":".join(older))
-            except ssl.SSLError:
-                raise ValueError("tls_ciphers selects no cipher of OpenSSL") from None
 
 
 class Listener(WithTls, kw_only=True):
@@ -278,8 +275,3 @@ class L7Rule(Resource, kw_only=True):
         elif self.type == "SSL_VERIFY_RESULT":
             is_number = re.fullmatch("[0-9]{1,9}", self.value)
             require(self.compare_type == "EQUAL_TO" and is_number, f"{self.type} must be EQUAL_TO a number")
-        if self.compare_type == "REGEX":
-            try:
-                re.compile(self.value)
-            except (re.error, OverflowError) as error:
-                raise ValueError(f"value is not a regular expression: {error}") from None

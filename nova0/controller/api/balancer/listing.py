@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from functools import partial
 from typing import Any
 
@@ -59,6 +59,20 @@ def selected(request: Request, item: Values) -> Values:
     """Return the attributes that `fields` names, or all."""
     names = _words(request.query, "fields")
     return {name: value for name, value in item.items() if name in names} if names else item
+
+
+def window(query: Query) -> Callable[[list[str]], list[str]] | None:
+    """Return a function that selects the IDs that `page` needs, or None if it needs all to filter or sort them."""
+    limit, is_reversed = paging.network_window(query)
+    if limit > paging.MAX_LIMIT or not set(query) <= {"limit", "marker", "page_reverse", "fields"}:
+        return None
+
+    def select(ids: list[str]) -> list[str]:
+        marker = query.get("marker")
+        needed = {marker, *paging.after_marker(ids[::-1] if is_reversed else ids, marker, str)[: limit + 1]}
+        return [id for id in ids if id in needed]
+
+    return select
 
 
 def page(request: Request, name: str, items: list[Values], key: str = "id") -> Values:

@@ -30,6 +30,7 @@ class _Collection:
                 parent_id=parent_id,
                 project_id=request.query.get("project_id") or "",
                 balancer_id=balancer_ids[0] if len(balancer_ids) == 1 else "",
+                window=listing.window(request.query),
             )
             return listing.page(request, plural, found)
 
