@@ -90,6 +90,13 @@ def _no_request_outlives_its_test():
         log.request.set(None)
 
 
+@pytest.fixture(autouse=True)
+def _no_request_holds_the_writer():
+    yield
+    if writer_time := sys.modules.get("tests.writer_time"):
+        writer_time.check()
+
+
 def pytest_configure(config: pytest.Config) -> None:
     # In CI and the core, Hypothesis tries the same examples each time: a new finding is not the fault of the change.
     settings.register_profile(

@@ -18,7 +18,9 @@ from nova0.controller.db.backends import factory
 from nova0.controller.db.migrations import runner
 from nova0.controller.db.store import Store
 from nova0.system import atomic_file
-from tests import foreign_writes, postgresql, unpublished_writes
+from tests import foreign_writes, postgresql, unpublished_writes, writer_time
+
+writer_time.install()
 
 KINDS = ("sqlite", "postgresql")
 SETTINGS: dict[str, str] = {}  # of the run's server, until it is started

@@ -7,6 +7,7 @@ from test_image_import import failure, stage
 from test_image_quotas import project as project
 
 from nova0.controller.image import unpacking
+from nova0.system.fair_share import Slots
 from tests.foreign_images import RAW, ROOT, disk, ova, piped, squashfs, tar
 from tests.waiting import wait_until
 
@@ -52,7 +53,7 @@ def test_the_unpacked_size_counts_against_the_quota(cloud, project):
 
 
 def test_an_import_waits_for_a_slot_and_can_be_cancelled(cloud, monkeypatch):
-    monkeypatch.setattr(unpacking, "MAX_CONCURRENT", 0)
+    monkeypatch.setattr(unpacking, "_slots", Slots(0))
     image, path = start(cloud.demo, disk("vdi"))
     assert unpack(cloud.demo, RAW)[0]["status"] == "active"
     assert cloud.demo.post(f"{path}/cancel", None).ok

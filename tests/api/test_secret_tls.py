@@ -136,6 +136,16 @@ def test_a_wrong_master_key_encrypts_nothing_and_is_not_replaced(cloud, tmp_path
         kept.replace(file)
 
 
+def test_one_project_cannot_take_both_slots_for_checks(cloud, monkeypatch):
+    own, other = (store(http, NORMAL) for http in (cloud.demo, cloud.stranger))
+    with tls._slots.take(cloud.demo.project_id):
+        assert unsealed(cloud, read(cloud, cloud.stranger, other)) == NORMAL
+        monkeypatch.setattr(tls, "TIMEOUT_S", 0)
+        monkeypatch.delattr(tls.subprocess, "run")  # The check must not start.
+        with pytest.raises(ApiError, match="too busy"):
+            read(cloud, cloud.demo, own)
+
+
 def test_a_ciphertext_opens_only_for_its_own_secret(cloud):
     with pytest.raises(ApiError, match="damaged"):
         sealing.unseal(cloud.services.state_dir, sealing.seal(cloud.services, b"a", "one"), "other")

@@ -1,0 +1,59 @@
+"""Fails a test in which one transaction of an API request keeps the database's writing thread for too long.
+
+The measure is the thread's CPU time on the reference machine, so other processes cannot raise it. Garbage collection and
+first imports do not count. Every store in the test's own process is watched.
+"""
+
+import gc
+import sys
+import time
+from _thread import get_native_id
+from collections import Counter
+from functools import partial
+
+from nova0.controller.db import read_budget
+from nova0.controller.db.store import Store
+from tests.slowness import slowness
+
+MAX_CPU_S = 1.0
+IMPORT_ALLOWANCE_S = 0.1  # Each module that is imported during the transaction adds this to the limit.
+
+violations: list[str] = []
+_collecting_s = Counter()  # The keys are threads.
+_write, _run = Store.write, Store._run
+
+
+class _OfRequest(partial):
+    """Marks the closure of an API request."""
+
+
+def install():
+    Store.write, Store._run = _marking_write, _measured_run
+    gc.callbacks.append(_count_collection)
+
+
+def check():
+    found, violations[:] = violations[:], []
+    assert not found, f"A request may hold the writer for {MAX_CPU_S} s, so compute before the transaction: {found}"
+
+
+def _count_collection(phase, info):
+    _collecting_s[get_native_id()] += time.thread_time() * (1 if phase == "stop" else -1)
+
+
+def _work_s():
+    return time.thread_time() - _collecting_s[get_native_id()]
+
+
+def _marking_write(store, closure):
+    return _write(store, _OfRequest(closure) if read_budget.for_current_request() else closure)
+
+
+def _measured_run(store, job):
+    if not isinstance(job.function, _OfRequest) or sys.gettrace() or sys.getprofile():  # A tracer multiplies the cost.
+        return _run(store, job)
+    began, modules = _work_s(), len(sys.modules)
+    _run(store, job)
+    used_s, limit_s = _work_s() - began, MAX_CPU_S + IMPORT_ALLOWANCE_S * max(0, len(sys.modules) - modules)
+    if used_s > limit_s and used_s > limit_s * slowness():
+        violations.append(f"{job.function.func!r} used {used_s:.2f} s of CPU time")
