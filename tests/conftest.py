@@ -92,9 +92,10 @@ def _no_request_outlives_its_test():
 
 @pytest.fixture(autouse=True)
 def _no_request_holds_the_writer():
+    report = preloaded.writer_report()
     yield
-    if writer_time := sys.modules.get("tests.writer_time"):
-        writer_time.check()
+    if "tests.writer_time" in sys.modules or report.exists():
+        importlib.import_module("tests.writer_time").check(report)
 
 
 def pytest_configure(config: pytest.Config) -> None:

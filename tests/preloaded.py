@@ -32,6 +32,11 @@ def create_directory():
     return directory
 
 
+def writer_report():
+    """Return the file in which the controllers that this process has forked report to tests/writer_time.py."""
+    return Path(os.environ.get(DIRECTORY, os.devnull), f"writer-{os.getpid()}")
+
+
 def start_agent(name, environment, log):
     """Run `nova0 agent run NAME` with its output in the open file `log`, and return an object like a Popen."""
     if not _can_fork(environment):
@@ -39,7 +44,7 @@ def start_agent(name, environment, log):
         return subprocess.Popen(words, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     connection.connect(str(_server(name, environment)))
-    socket.send_fds(connection, [json.dumps(environment).encode()], [log.fileno()])
+    socket.send_fds(connection, [json.dumps([environment, str(writer_report())]).encode()], [log.fileno()])
     return Forked(connection)
 
 
@@ -155,7 +160,7 @@ def _monitor(connection, wait_readable, name):
     request, (log,), _, _ = socket.recv_fds(connection, MAX_REQUEST_BYTES, 1)
     if not (pid := posix.fork()):
         connection.close()
-        return _run(json.loads(request), log, name)
+        return _run(*json.loads(request), log, name)
     try:
         connection.send(b"%d" % pid)
         if connection in wait_readable([connection, os.pidfd_open(pid)], [], [])[0]:
@@ -165,7 +170,7 @@ def _monitor(connection, wait_readable, name):
         os._exit(0)
 
 
-def _run(environment, log, name):
+def _run(environment, report_file, log, name):
     import gevent
 
     from nova0.cli.main import main
@@ -179,6 +184,9 @@ def _run(environment, log, name):
     gevent.reinit()
     importlib.reload(crashpoints)  # it reads its variable when it is imported
     clock._STARTED = time.monotonic()
+    if name == "controller" and Path(nova0.__file__).parents[1] == (root := Path(__file__).parents[1]):
+        sys.path.append(str(root))
+        importlib.import_module("tests.writer_time").install(report_file)
     return main(["agent", "run", name])
 
 

@@ -1,7 +1,7 @@
 """Fails a test in which one transaction of an API request keeps the database's writing thread for too long.
 
-The measure is the thread's CPU time on the reference machine, so other processes cannot raise it. Garbage collection and
-first imports do not count. Every store in the test's own process is watched.
+The measure is the thread's CPU time on the reference machine, so other processes cannot raise it. Garbage collection
+and first imports do not count. It covers the test's own process, and the controllers that tests/preloaded.py forks.
 """
 
 import gc
@@ -19,6 +19,7 @@ MAX_CPU_S = 1.0
 IMPORT_ALLOWANCE_S = 0.1  # Each module that is imported during the transaction adds this to the limit.
 
 violations: list[str] = []
+_report_file = None
 _collecting_s = Counter()  # The keys are threads.
 _write, _run = Store.write, Store._run
 
@@ -27,13 +28,20 @@ class _OfRequest(partial):
     """Marks the closure of an API request."""
 
 
-def install():
+def install(report_file=None):
+    """Watch all stores of this process. A forked controller appends its violations to `report_file`."""
+    global _report_file
+    _report_file = report_file
     Store.write, Store._run = _marking_write, _measured_run
     gc.callbacks.append(_count_collection)
 
 
-def check():
+def check(report_file=None):
+    """Fail if there were violations since the last call, in this process or in its forked controllers."""
     found, violations[:] = violations[:], []
+    if report_file and report_file.exists():
+        found += report_file.read_text().splitlines()
+        report_file.unlink()
     assert not found, f"A request may hold the writer for {MAX_CPU_S} s, so compute before the transaction: {found}"
 
 
@@ -57,3 +65,6 @@ def _measured_run(store, job):
     used_s, limit_s = _work_s() - began, MAX_CPU_S + IMPORT_ALLOWANCE_S * max(0, len(sys.modules) - modules)
     if used_s > limit_s and used_s > limit_s * slowness():
         violations.append(f"{job.function.func!r} used {used_s:.2f} s of CPU time")
+        if _report_file:
+            with open(_report_file, "a") as file:
+                print(violations.pop(), file=file)
