@@ -90,6 +90,14 @@ def _no_request_outlives_its_test():
         log.request.set(None)
 
 
+@pytest.fixture(autouse=True)
+def _no_request_holds_the_writer():
+    report = preloaded.writer_report()
+    yield
+    if "tests.writer_time" in sys.modules or report.exists():
+        importlib.import_module("tests.writer_time").check(report)
+
+
 def pytest_configure(config: pytest.Config) -> None:
     # In CI and the core, Hypothesis tries the same examples each time: a new finding is not the fault of the change.
     settings.register_profile(
