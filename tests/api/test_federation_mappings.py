@@ -1,8 +1,11 @@
 """Keystone's mappings, protocols and identity providers."""
 
+from contextlib import nullcontext
+
 import pytest
 
 from nova0.controller.errors import ApiError
+from nova0.controller.federation.backend import MAX_GROUPS_PER_USER
 from tests.api.external_accounts import FEDERATION, Provider, ok
 from tests.api.identity_requests import V3, give, make, roles_of
 
@@ -92,3 +95,21 @@ def test_remote_ids_and_protocols_decide_who_signs_in(cloud):
     ok(cloud.admin.patch(path, {"identity_provider": {"remote_ids": ["other"]}}))
     with pytest.raises(ApiError, match="remote IDs"):
         idp.sign_in("ann")
+
+
+@pytest.mark.parametrize(
+    ("groups", "is_admitted"),
+    [
+        (["all", "alumni 2025"], False),
+        (["all", "alumni\u00a02025"], False),
+        (["all", "alumni\ud800"], False),
+        (["all"] * MAX_GROUPS_PER_USER + ["alumni"], False),
+        (["all", ["alumni"]], False),
+        (["all", "class\u00a02025"], True),
+    ],
+)
+def test_an_exclusion_sees_every_value(cloud, groups, is_admitted):
+    idp = Provider(cloud)
+    ok(idp.map({"remote": [{"type": "groups", "not_any_of": ["^alumni"], "regex": True}], "local": [{"user": {}}]}))
+    with nullcontext() if is_admitted else pytest.raises(ApiError, match="no rule of the mapping"):
+        idp.sign_in("ann", claims={"groups": groups})

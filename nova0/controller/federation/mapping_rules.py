@@ -119,21 +119,28 @@ def evaluate(provider: ProviderRow, profile: Profile, *, creates_projects: bool)
     return result
 
 
-def _claim(claims: Mapping[str, Any], name: str) -> list[str]:
-    """Return the values of a claim. The name may have the prefix and the case that Apache gives it for Keystone."""
+def _claim(claims: Mapping[str, Any], name: str) -> list[Any]:
+    """Return all values of a claim. The name may have the prefix and the case that Apache gives it for Keystone."""
     plain = _PREFIX.sub("", name.upper().replace("-", "_"))
     spellings = (name, name[len(name) - len(plain) :], plain.lower())
     alike = (key for key in claims if key.upper().replace("-", "_") == plain)
     value = next((claims[key] for key in (*spellings, *alike) if key in claims), None)
-    values = value[:MAX_GROUPS_PER_USER] if isinstance(value, list) else [value]
-    texts = (str(one).lower() if isinstance(one, int) else one for one in values)
-    return [one for one in texts if isinstance(one, str) and one.isprintable()]
+    values = value if isinstance(value, list) else [value]
+    return [str(one).lower() if isinstance(one, int) else one for one in values if one is not None]
+
+
+def _testable(values: list[Any], *, is_exclusion: bool) -> list[str]:
+    """Return the values that a condition tests. An exclusion gets all of them, or none so that its rule fails."""
+    texts = [one for one in values[:MAX_GROUPS_PER_USER] if isinstance(one, str)]
+    if not is_exclusion:
+        return [one for one in texts if one.isprintable()]
+    return [one.encode(errors="replace").decode() for one in texts] if len(texts) == len(values) else []
 
 
 def _match(remotes: list[dict[str, Any]], claims: Mapping[str, Any]) -> Captures | None:
     captures = []
     for remote in remotes:
-        values = _claim(claims, remote["type"])
+        values = _testable(_claim(claims, remote["type"]), is_exclusion="not_any_of" in remote)
         condition = next((key for key in _CONDITIONS if key in remote), "blacklist")
         test = re2.search if remote.get("regex") else str.__eq__
         hits = {value for value in values if any(test(one, value) for one in remote.get(condition, ()))}
