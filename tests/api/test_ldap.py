@@ -1,6 +1,7 @@
 """Users, groups and passwords of a real OpenLDAP server."""
 
 import json
+import uuid
 
 import pytest
 
@@ -48,6 +49,7 @@ ENDS = {
 
 @pytest.mark.parametrize("end", ENDS)
 def test_a_removal_in_the_directory_ends_the_access(cloud, server, directory, end):
+    server.add(group("guests", user_dn("bob")))
     ann = directory.member("ann", "staff")
     key = ok(ann.post(f"{V3}/users/{ann.user_id}/application_credentials", {"application_credential": {"name": "ci"}}))
     assert roles_of(ann) and ask_token(cloud, key).ok
@@ -166,10 +168,30 @@ def test_an_incomplete_listing_suspends_nobody(cloud, tmp_path):
         assert directory.active() == {"ann", "bob"} and directory.accounts()["ann"]["groups"] == ["staff"]
 
 
-def test_the_last_users_are_suspended_with_a_warning(server, directory):
-    for name in ("ann", "bob"):
-        server.admin.delete(user_dn(name))
-    assert "has no users" in directory.check() and not directory.active()
+def test_a_server_without_users_counts_as_failed_and_suspends_nobody(cloud, tmp_path):
+    entries = [user(name, entryUUID=str(uuid.uuid4())) for name in ("ann", "bob")] + [group("staff", ANN)]
+    entries[-1][1]["entryUUID"] = str(uuid.uuid4())
+    with Slapd(tmp_path / "first", entries) as first, Slapd(tmp_path / "second", entries) as second:
+        directory = Directory(cloud, first).added(urls=[first.url, second.url], plain_text=True, ca_certificate="")
+        ann = directory.member("ann", "staff")
+        for name in ("ann", "bob"):
+            first.admin.delete(user_dn(name))
+        assert directory.log_in("ann").ok and directory.log_in("nobody").status_code == 401
+        backend._failed_at.clear()  # Each process learns of a failure by itself.
+        assert not directory.check() and roles_of(ann)
+        for name in ("ann", "bob"):
+            second.admin.delete(user_dn(name))
+        assert "has no users" in directory.check() and directory.log_in("ann").status_code == 503
+        assert roles_of(ann) and directory.active() == {"ann", "bob"}
+
+
+def test_the_loss_of_all_groups_is_reported_while_a_rule_needs_one(cloud, server, directory):
+    ann = directory.member("ann", "staff")
+    server.admin.delete(group_dn("staff"))
+    for _ in range(2):
+        assert "No user is in a group" in directory.check() and not roles_of(ann)
+    ok(cloud.admin.delete(f"{V3}/projects/{ann.project_id}"))
+    assert not directory.check()
 
 
 def test_a_user_with_too_many_groups_does_not_stop_the_import(server, directory, monkeypatch):

@@ -98,6 +98,13 @@ def delete_class(caller: Caller, name: str) -> None:
     commit(caller, closure)
 
 
+def needs_groups(provider: ProviderRow) -> bool:
+    """Return, inside a transaction, whether a rule depends on a group that the provider reports."""
+    has_rule = "(id IN (SELECT actor_id FROM role_assignment) OR id IN (SELECT group_id FROM group_class))"
+    everyone = provider.group_id_of(EVERYONE)
+    return bool(GroupRow.where(f"provider_id = ? AND id != ? AND {has_rule} LIMIT 1", provider.id, everyone))
+
+
 def is_class(name: str) -> bool:
     return GroupClassRow.one("name", name) is not None
 

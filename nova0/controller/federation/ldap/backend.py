@@ -14,7 +14,7 @@ from typing import NamedTuple, TypeVar
 from gevent.lock import BoundedSemaphore
 
 from nova0.controller.db.store import Store
-from nova0.controller.federation import directory_import
+from nova0.controller.federation import directory_import, rules
 from nova0.controller.federation.backend import (
     MAX_CHECK_S,
     MAX_GROUPS_PER_USER,
@@ -26,7 +26,7 @@ from nova0.controller.federation.backend import (
 )
 from nova0.controller.federation.ldap import entries, memberships
 from nova0.controller.federation.ldap.connection import Connection, connected
-from nova0.controller.federation.ldap.settings import resolve
+from nova0.controller.federation.ldap.settings import Settings, resolve
 from nova0.controller.federation.tables import ProviderRow
 from nova0.system.threads import let_others
 
@@ -58,6 +58,8 @@ def authenticate(
         except ValueError:  # The subject is from before a change of the ID attribute.
             return None
         found = list(islice(entries.users(connection, condition), 2))
+        if not found and next(entries.users(connection, page_size=1), None) is None:
+            raise _no_users(settings)
         if len(found) > 1:
             LOG.warning("login to %s refused: %r matches %r", provider.id, name or subject, [one.dn for one in found])
         if len(found) != 1 or not connection.verify(found[0].dn, password):
@@ -75,16 +77,23 @@ def authenticate(
 
 
 def check(store: Store, state_dir: Path, provider: ProviderRow) -> None:
-    """Import the directory. If no server gives a complete listing, raise ProviderError and change nothing."""
+    """Import the directory. If no server lists its users completely, raise ProviderError and change nothing."""
     listing = _on_any_server(state_dir, provider, list_all, LISTING_TIMEOUT_S)
     directory_import.replace(store, provider, listing.profiles, listing.groups, listing.as_of)
     if listing.problem:
         raise ProviderError(listing.problem)
+    if not any(one.groups for one in listing.profiles) and store.read(lambda: rules.needs_groups(provider)):
+        raise ProviderError(
+            f"No user is in a group below {resolve(provider.settings).group_base_dn}, so the rules for groups give "
+            "nobody a role. Check the group filter and the permissions of the bind DN, or delete those rules."
+        )
 
 
 def list_all(connection: Connection) -> Listing:
     settings, as_of, problem = connection.settings, time.time(), ""
     users = list({user.dn: user for user in entries.users(connection)}.values())  # Two pages can repeat an entry.
+    if not users:
+        raise _no_users(settings)
     index = memberships.Index(connection, users)
     profiles: dict[str, Profile] = {}
     for user in users:
@@ -96,12 +105,15 @@ def list_all(connection: Connection) -> Listing:
             problem = f"{printable(user.dn)} is in more than {MAX_GROUPS_PER_USER} groups. Use a group filter."
         if profiles.setdefault(profile.subject, profile) is not profile:
             raise ProviderError(f"{printable(user.dn)} has the {settings.id_attribute} of another user.")
-    if not users:
-        problem = (
-            f"{settings.user_base_dn} has no users with the attribute {settings.name_attribute}. Check the base DN, "
-            "the user filter and the permissions of the bind DN."
-        )
     return Listing(list(profiles.values()), index.names, as_of, problem)
+
+
+def _no_users(settings: Settings) -> ProviderError:
+    """Return the failure of an empty server, which is more likely a new replica than a directory without users."""
+    return ProviderError(
+        f"{settings.user_base_dn} has no users with the attribute {settings.name_attribute}. Check the base DN, "
+        "the user filter and the permissions of the bind DN."
+    )
 
 
 def _on_any_server(state_dir: Path, provider: ProviderRow, work: Callable[[Connection], T], within_s: float) -> T:

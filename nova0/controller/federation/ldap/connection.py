@@ -113,11 +113,11 @@ class Connection:
         self._call("search", dn, "(objectClass=*)", ldap3.BASE, ldap3.DEREF_NEVER, attributes)
         return next(iter(self._entries()), Entry(dn, {}))
 
-    def search(self, base: str, query: str, attributes: Sequence[str]) -> Iterator[Entry]:
+    def search(self, base: str, query: str, attributes: Sequence[str], page_size: int = 0) -> Iterator[Entry]:
         """Yield all matching entries with all their values, or raise ProviderError."""
         cookie, count, arguments = None, 0, (base, query, ldap3.SUBTREE, ldap3.DEREF_NEVER, sorted(set(attributes)))
         while cookie != b"":
-            self._call("search", *arguments, paged_size=PAGE_SIZE, paged_cookie=cookie)
+            self._call("search", *arguments, paged_size=page_size or PAGE_SIZE, paged_cookie=cookie)
             self._require_success(f"The search in {base}")
             control = (self._ldap.result.get("controls") or {}).get(_PAGED_RESULTS)
             cookie, page = control["value"]["cookie"] if control else b"", self._entries()

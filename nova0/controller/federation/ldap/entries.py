@@ -22,12 +22,12 @@ def has_id(settings: Settings, id: str) -> str:
     return equals(settings.id_attribute, uuid.UUID(id).bytes_le if _has_binary_ids(settings) else id)
 
 
-def users(connection: Connection, condition: str = "") -> Iterator[Entry]:
+def users(connection: Connection, condition: str = "", page_size: int = 0) -> Iterator[Entry]:
     settings, preset = connection.settings, connection.settings.preset
     attributes = [settings.id_attribute, settings.name_attribute, settings.email_attribute, *preset.status_attributes]
     attributes += ["uid"] * preset.has_posix_groups + ["objectSid", "primaryGroupID"] * preset.has_primary_groups
     query = f"(&{condition}{preset.users}{settings.user_filter}({settings.name_attribute}=*))"
-    return connection.search(settings.user_base_dn, query, attributes)
+    return connection.search(settings.user_base_dn, query, attributes, page_size)
 
 
 def groups(connection: Connection, condition: str = "", more_attributes: Iterable[str] = ()) -> Iterator[Entry]:
