@@ -3,12 +3,15 @@
 The group '*' means every user of the provider. Own projects form a class, and each is created when its user signs in.
 Running the command again updates the class and its projects. See docs/how-to/group-roles.md.
 
+The role admin on any project applies to the whole cloud. For an administrator of one project, use the role manager.
+
 Example:
     $ nova0 sso-rule add staff --project lab --role manager
     $ nova0 sso-rule add '*' --own-project sandbox --quota instances=2 --lifetime 90d
 """
 
 import argparse
+import sys
 
 from nova0.cli import number
 from nova0.cli.classes import group_class
@@ -42,7 +45,10 @@ def run(args: argparse.Namespace) -> int:
         raise Failure("--quota, --expires and --lifetime apply only to --own-project", code=2)
     admin = providers.administrator(args)
     wanted = group_class.source(args) | {"project_id": providers.project_id(admin, args.project)}
-    rule = admin.post("identity", providers.RULES, {"rule": wanted})["rule"]
+    saved = admin.post("identity", providers.RULES, {"rule": wanted})
+    rule = saved["rule"]
+    for warning in saved.get("warnings", ()):  # Release 0.3.0 sends none.
+        print(f"warning: {warning}", file=sys.stderr)
     if args.json:
         show_json(rule)
     else:

@@ -12,7 +12,7 @@ import gevent
 
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.store import Store, StoreUnavailable
-from nova0.controller.federation import backend, providers, vpn_clients
+from nova0.controller.federation import backend, providers, rules, vpn_clients
 from nova0.controller.federation.backend import ProviderError
 from nova0.controller.federation.tables import ProviderRow
 from nova0.controller.health.issues import Issue
@@ -51,6 +51,12 @@ def issues(services: Services) -> Iterator[Issue]:
             row.error.rstrip("."),
             f"fix the cause and run `nova0 sso check {row.id}`; a user loses access "
             f"{row.authorization_ttl_s / 3600:.3g} hours after the last confirmation",
+        )
+    for row in services.store.read(lambda: list(filter(rules.makes_everyone_admin, ProviderRow.where("enabled")))):
+        yield Issue(
+            f"provider {row.id}",
+            "the group * has the role admin, so every user of the provider is an administrator of the whole cloud",
+            "revoke that role, which `openstack role assignment list --names` shows, and give the role manager instead",
         )
 
 

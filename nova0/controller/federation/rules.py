@@ -98,6 +98,17 @@ def delete_class(caller: Caller, name: str) -> None:
     commit(caller, closure)
 
 
+def grants_admin(role_id: str) -> bool:
+    """Return, inside a transaction, whether a role is the role admin or implies it."""
+    return any(name.lower() == "admin" for _, name in assignments.Roles().given_by([role_id]))
+
+
+def makes_everyone_admin(provider: ProviderRow) -> bool:
+    """Return, inside a transaction, whether the group of all the provider's users has the role admin anywhere."""
+    held = AssignmentRow.where("actor_id = ?", provider.group_id_of(EVERYONE))
+    return any(map(grants_admin, {row.role_id for row in held}))
+
+
 def needs_groups(provider: ProviderRow) -> bool:
     """Return, inside a transaction, whether a rule depends on a group that the provider reports."""
     has_rule = "(id IN (SELECT actor_id FROM role_assignment) OR id IN (SELECT group_id FROM group_class))"

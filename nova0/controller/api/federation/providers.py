@@ -21,6 +21,10 @@ _UPDATE = v.wrapped(
 )
 _SOURCE = {"provider": v.NAME, "group": v.TITLE}
 _RULE = v.wrapped("rule", _SOURCE | {"project_id": v.NAME, "role": v.NAME}, ["group", "project_id"])
+_ADMIN_WARNING = (
+    "the role admin on any project makes each member of the group an administrator of the whole cloud; "
+    "the role manager is limited to the project"
+)
 _LIMIT = {"type": "integer", "minimum": -1, "maximum": 2**31 - 1}
 _CLASS_FIELDS = {
     "role": {"enum": list(class_list.ROLES)},
@@ -92,10 +96,12 @@ def list_rules(request: Request) -> dict[str, Any]:
     return {"rules": rules.visible(request)}
 
 
-@route("POST", "/NOVA0-SSO/rules", needs="admin", success=201, body=_RULE, returns={"rule": dict})
+@route("POST", "/NOVA0-SSO/rules", needs="admin", success=201, body=_RULE, returns={"rule": dict, "warnings": [str]})
 def create_rule(request: Request) -> dict[str, Any]:
     """Give a group a role on a project. To delete the rule, revoke the group's role."""
-    return {"rule": rules.create(request, **request.body["rule"])}
+    rule = rules.create(request, **request.body["rule"])
+    is_admin = request.store.read(lambda: rules.grants_admin(rule["role_id"]))
+    return {"rule": rule, "warnings": [_ADMIN_WARNING] if is_admin else []}
 
 
 @route("GET", "/NOVA0-SSO/classes", returns={"classes": list})

@@ -22,7 +22,7 @@ async function read(domainId) {
 function roleFields({ projects, roles }, more = []) {
   return [
     { name: "projectId", label: t("Project"), options: [["", ""], ...options(projects)] },
-    { name: "roleId", label: t("Role"), options: [...options(roles), ...more], initial: roles.find((one) => one.name === "member")?.id },
+    { name: "roleId", label: t("Role"), hint: t("The role admin applies to the whole cloud. The role manager is limited to the project."), options: [...options(roles), ...more], initial: roles.find((one) => one.name === "member")?.id },
   ];
 }
 
