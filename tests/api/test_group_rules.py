@@ -36,6 +36,7 @@ def nova0(cloud, tmp_path, monkeypatch, capsys):
 
     def run(line, code=0):
         result, output = main(shlex.split(line)), capsys.readouterr()
+        run.stderr = output.err
         assert result == code, output
         return output.out or output.err
 
@@ -127,3 +128,26 @@ def test_each_user_gets_one_own_project_that_expires(cloud, idp, nova0, monkeypa
     assert not idp.sign_in("ann").project_id
     nova0("sso-rule rm '*' --own-project trial")
     assert roles_of(bob) is None and cloud.admin.get(f"{V3}/projects/{bob.project_id}").ok
+
+
+def test_a_grant_of_admin_warns_and_is_a_health_issue_if_it_applies_to_everyone(cloud, idp, nova0):
+    def issues():
+        return [one for one in ok(cloud.admin.get("/nova0/v1/troubles"))["troubles"] if idp.id in one["host"]]
+
+    nova0("sso-rule add '*' --project demo --role manager")
+    assert not nova0.stderr
+    assert json.loads(nova0("sso-rule add staff --project demo --role admin --json"))["role"] == "admin"
+    assert "whole cloud" in nova0.stderr and "manager" in nova0.stderr and not issues()
+    nova0("sso-rule add '*' --project demo --role admin")
+    [issue] = issues()
+    assert "whole cloud" in issue["what"]
+    nova0("sso-rule rm '*' --project demo --role admin")
+    assert not issues()
+
+
+def test_only_an_oidc_provider_has_a_maximum_session_age(cloud, idp, nova0):
+    for text, seconds in ("30d", 30 * 86400), ("never", None):
+        assert json.loads(nova0(f"sso set {idp.id} --max-session-age {text} --json"))["max_session_age"] == seconds
+    directory = Provider(cloud, "ldap")
+    assert "only to OpenID Connect" in nova0(f"sso set {directory.id} --max-session-age 30d", 1)
+    nova0(f"sso rm {directory.id} --yes")

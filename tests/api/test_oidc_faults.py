@@ -13,8 +13,10 @@ from served import login
 
 from nova0.controller import tls
 from nova0.controller.api.http.server import tls_context
+from nova0.controller.db.identity_tables import UserRow
 from nova0.controller.federation import checks, providers
 from nova0.controller.federation.oidc import admission, backend, client, flows, transport
+from nova0.controller.federation.tables import AccountRow
 from tests.api.external_accounts import SSO, ok
 from tests.api.oidc_requests import Sso, has_access, query_of, refusal
 from tests.glewlwyd import SECRET
@@ -226,6 +228,36 @@ def test_only_a_refusal_of_the_user_suspends(sso, idp):
     assert (sso.check(), has_access(ann), has_access(bob)) == ("", False, True)
     assert "invalid_grant" in refusal(sso.bearer(old))
     assert has_access(sso.sign_in("ann"))
+
+
+def test_access_denied_suspends_unless_every_request_gets_it(sso, idp):
+    ann, bob, denied = sso.sign_in("ann"), sso.sign_in("bob"), (403, {"error": "access_denied"}, {})
+    for failure in denied, (403, [b"<h1>access_denied</h1>"], {}):
+        idp.token = lambda form, failure=failure: failure
+        assert "2 of 2 accounts" in sso.check() and has_access(ann)
+    idp.token = lambda form: (
+        denied if idp.grants.get(form["refresh_token"], {}).get("sub") == "ann" else MockProvider.token(idp, form)
+    )
+    assert (sso.check(), has_access(ann), has_access(bob)) == ("", False, True)
+
+
+def test_the_maximum_session_age_ends_access_although_the_provider_confirms_the_user(cloud, sso, idp):
+    def limit(seconds):
+        ok(cloud.admin.patch(f"{SSO}/providers/{sso.id}", {"provider": {"max_session_age": seconds}}))
+
+    ann, bob, now = sso.sign_in("ann"), sso.sign_in("bob"), time.time()
+    cloud.store.write(lambda: AccountRow.change({"user_id": ann.user_id}, signed_in_at=now - 7200))
+    assert sso.check() == "" and has_access(ann)
+    for seconds, has_remained in (3600, False), (None, True), (7200 + 600, True):
+        limit(seconds)
+        assert (has_access(ann), has_access(bob)) == (has_remained, True)
+    assert sso.check() == ""
+    assert cloud.store.read(lambda: UserRow.known("id", ann.user_id)).valid_until == pytest.approx(now + 600, abs=1)
+    limit(3600)
+    assert (sso.check(), has_access(ann), has_access(bob)) == ("", False, True)
+    assert "maximum session age" in ok(cloud.admin.get(f"{SSO}/providers/{sso.id}/accounts"))["accounts"][0]["reason"]
+    assert "maximum session age" in refusal(sso.bearer(idp.jwt(auth_time=now - 7200)))
+    assert has_access(sso.sign_in("ann")) and not has_access(ann)
 
 
 def test_a_rotated_token_survives_a_failed_or_cancelled_check(cloud, sso, idp):

@@ -9,6 +9,7 @@ Example:
     saved the provider school
     register this redirect address: https://cloud.example.org:8774/identity/v3/NOVA0-SSO/oidc/school/callback
     give its users access with `nova0 sso-rule add`
+    some providers keep confirming removed users: run `nova0 sso set school --max-session-age 30d`
 """
 
 import argparse
@@ -83,6 +84,7 @@ def run(args: argparse.Namespace) -> int:
         print(f"register this redirect address: {uri}")
     if not old:
         print("give its users access with `nova0 sso-rule add`")
+        print(f"some providers keep confirming removed users: run `nova0 sso set {args.name} --max-session-age 30d`")
     return 0
 
 

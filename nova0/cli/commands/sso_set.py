@@ -28,6 +28,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
         metavar="DURATION",
         help="time for which access lasts without a confirmation by the provider (initially 8h)",
     )
+    parser.add_argument(
+        "--max-session-age",
+        type=lambda text: 0 if text == "never" else number.duration(text),
+        metavar="DURATION",
+        help="time after which an OpenID Connect user must sign in again, such as 30d (initially never)",
+    )
 
 
 def run(args: argparse.Namespace) -> int:
@@ -40,6 +46,8 @@ def run(args: argparse.Namespace) -> int:
         raise Failure("--authorization-ttl must be a whole number of minutes", code=2)
     given = {"check_interval": args.check_interval, "authorization_ttl": minutes}
     wanted = {key: value for key, value in given.items() if value}
+    if args.max_session_age is not None:
+        wanted["max_session_age"] = args.max_session_age or None
     if args.enable or args.disable:
         wanted["enabled"] = args.enable
     if not wanted:

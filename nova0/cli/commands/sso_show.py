@@ -31,6 +31,7 @@ def run(args: argparse.Namespace) -> int:
         "last check": found["checked_at"],
         "check interval": f"{found['check_interval']} s",
         "authorization TTL": f"{found['authorization_ttl']} min",
+        "max session age": (age := found.get("max_session_age")) and f"{age} s",
         "issuer": found["kind"] == "oidc" and found["issuer"],
     }
     for key, value in found["settings"].items():

@@ -6,6 +6,8 @@ import logging
 import time
 from typing import Any
 
+from peewee import Case
+
 from nova0.controller.db.base_table import new_id
 from nova0.controller.db.identity_tables import MembershipRow, UserRow
 from nova0.controller.federation import entitlements, mapping_rules
@@ -21,8 +23,14 @@ def apply(provider: ProviderRow, profile: Profile, *, is_sign_in: bool = False) 
     id, as_of = provider.user_id_of(profile.subject), min(profile.as_of, time.time())
     account, mapped, refusal = AccountRow.one("user_id", id), mapping_rules.Result(), ""
     is_outdated = account is not None and _is_newer(account, as_of)
+    signed_in_at = min(account.signed_in_at, time.time()) if account else 0.0
+    if is_sign_in:
+        signed_in_at = max(signed_in_at, profile.authenticated_at or as_of)
+        AccountRow.change({"user_id": id}, signed_in_at=signed_in_at)
     try:
-        if profile.protocol_id:
+        if provider.session_end(signed_in_at) <= time.time():
+            refusal = "the last sign-in at the provider is older than the maximum session age; sign in there again"
+        elif profile.protocol_id:
             mapped = mapping_rules.evaluate(provider, profile, creates_projects=is_sign_in and not is_outdated)
     except mapping_rules.Unmapped as error:
         refusal = str(error)
@@ -44,6 +52,7 @@ def apply(provider: ProviderRow, profile: Profile, *, is_sign_in: bool = False) 
         {"user_id": id},
         protocol_id=profile.protocol_id,
         as_of=as_of,
+        signed_in_at=signed_in_at,
         digest="",
         groups=groups,
         mapped=sorted(mapped.access),
@@ -51,7 +60,8 @@ def apply(provider: ProviderRow, profile: Profile, *, is_sign_in: bool = False) 
     )
     entitlements.reconcile(provider, AccountRow.known("user_id", id))
     if profile.enabled:
-        UserRow.change({"id": id}, valid_until=as_of + provider.authorization_ttl_s)
+        valid_until = min(as_of + provider.authorization_ttl_s, provider.session_end(signed_in_at))
+        UserRow.change({"id": id}, valid_until=valid_until)
     else:
         suspend(id, refusal := "the account is disabled at the provider", as_of)
     return refusal
@@ -75,6 +85,16 @@ def suspend(user_id: str, reason: str, as_of: float) -> None:
 def suspend_all(provider_id: str, reason: str) -> None:
     AccountRow.change({"provider_id": provider_id}, as_of=time.time(), digest="", refresh_token="", reason=reason)
     UserRow.change({"provider_id": provider_id}, valid_until=0.0, token_series=new_id())
+
+
+def apply_time_limits(provider: ProviderRow) -> None:
+    """Compute again when the access of an OIDC provider's users ends, after a change of its limits."""
+    end = AccountRow.as_of + provider.authorization_ttl_s
+    if provider.max_session_age:
+        session_end = AccountRow.signed_in_at + provider.max_session_age
+        end = Case(None, [(session_end < end, session_end)], end)
+    of_user = AccountRow.select(end).where(AccountRow.user_id == UserRow.id)
+    UserRow.update(valid_until=of_user).where(UserRow.provider_id == provider.id, UserRow.valid_until > 0).execute()
 
 
 def current(provider: ProviderRow) -> ProviderRow:

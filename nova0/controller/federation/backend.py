@@ -38,6 +38,7 @@ class Profile:
     groups: tuple[str, ...] = ()  # A directory gives stable IDs, and an OIDC provider gives the values of its claim.
     enabled: bool = True
     as_of: float = field(default_factory=time.time)  # The query began, or a bearer token was issued, at this time.
+    authenticated_at: float | None = None  # A bearer token can stem from a sign-in that is earlier than `as_of`.
     claims: Mapping[str, Any] = field(default_factory=dict)  # The mapping reads these.
     protocol_id: str = ""  # A directory has no protocol and no mapping.
     refresh_token: str = field(default="", repr=False)  # It is encrypted. An empty value keeps the stored token.

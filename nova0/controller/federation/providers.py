@@ -185,9 +185,14 @@ def _change(row: ProviderRow, columns: dict[str, Any]) -> ProviderRow:
             raise Conflict(f"Duplicate remote ID: the provider {other.id} already uses {min(shared)}.")
     if new.authorization_ttl_s < 2 * new.check_interval:
         raise BadRequest(f"authorization_ttl must cover two checks, which are {new.check_interval} seconds apart.")
+    if new.max_session_age and new.kind != OIDC:
+        raise BadRequest("max_session_age applies only to OpenID Connect, because a directory lists its users.")
     if row.enabled and not new.enabled:
         accounts.suspend_all(row.id, "the provider was disabled")
-    if difference := new.authorization_ttl_s - row.authorization_ttl_s:
+    difference = new.authorization_ttl_s - row.authorization_ttl_s
+    if new.max_session_age != row.max_session_age or (difference and new.max_session_age):
+        accounts.apply_time_limits(new)
+    elif difference:
         active = (UserRow.provider_id == row.id, UserRow.valid_until > 0)
         UserRow.update(valid_until=UserRow.valid_until + difference).where(*active).execute()
     if difference or row.enabled != new.enabled:

@@ -11,7 +11,7 @@ from nova0.controller.federation import accounts, vpn_clients
 from nova0.controller.federation.tables import AccountRow, GroupClassRow, MappingRow, ProtocolRow, ProviderRow
 from nova0.controller.network.wireguard import vpns
 
-_SETTINGS = ("issuer", "settings", "secret", "remote_ids", "authorization_ttl", "check_interval")
+_SETTINGS = ("issuer", "settings", "secret", "remote_ids", "authorization_ttl", "max_session_age", "check_interval")
 
 
 def carry_over(comparison: Comparison) -> Iterator[str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import math
 
 import msgspec
 from peewee import BooleanField, CharField, CompositeKey, FloatField, IntegerField, TextField
@@ -26,6 +27,7 @@ class ProviderRow(Table):
     settings = JsonField(default=dict)
     secret = TextField(default="")  # The client secret or the bind password is encrypted with the credential key.
     authorization_ttl = IntegerField(null=True)  # The unit is minutes, as in Keystone.
+    max_session_age = IntegerField(null=True)  # Access ends this many seconds after a user's last sign-in.
     check_interval = IntegerField(default=300)
     checked_at = FloatField(null=True)  # The last check began at this time.
     checking_until = FloatField(default=0.0)  # No second check starts before this time of the store's clock.
@@ -41,6 +43,10 @@ class ProviderRow(Table):
         """Return how long an account stays usable after the provider last confirmed it."""
         minutes = self.authorization_ttl
         return DEFAULT_AUTHORIZATION_TTL_S if minutes is None else minutes * 60 or LIFETIME_S
+
+    def session_end(self, signed_in_at: float) -> float:
+        """Return the time after which no confirmation by the provider replaces another sign-in."""
+        return signed_in_at + (self.max_session_age or math.inf)
 
     def user_id_of(self, subject: str) -> str:
         return self._derive_id("user", self.issuer, subject)
@@ -79,6 +85,7 @@ class AccountRow(Table):
     subject = CharField()
     protocol_id = CharField(default="")
     as_of = FloatField(default=0.0)  # An older statement changes nothing.
+    signed_in_at = FloatField(default=0.0)  # The provider last authenticated the user at this time.
     digest = CharField(default="")  # The import of a directory skips a profile that has this hash.
     refresh_token = TextField(default="")  # It is encrypted with the credential key.
     groups = JsonField(default=list)  # These are the provider's own IDs.

@@ -16,9 +16,11 @@ from nova0.controller.formats import validation as v
 from nova0.controller.identity import class_list
 
 PROVIDER = "/NOVA0-SSO/providers/<provider_id>"
-_UPDATE = v.wrapped(
-    "provider", PROVIDER_FIELDS | {"check_interval": {"type": "integer", "minimum": 10, "maximum": 86400}}
-)
+_DURATIONS = {
+    "check_interval": {"type": "integer", "minimum": 10, "maximum": 86400},
+    "max_session_age": {"type": ["integer", "null"], "minimum": 60, "maximum": 2**31 - 1},
+}
+_UPDATE = v.wrapped("provider", PROVIDER_FIELDS | _DURATIONS)
 _SOURCE = {"provider": v.NAME, "group": v.TITLE}
 _RULE = v.wrapped("rule", _SOURCE | {"project_id": v.NAME, "role": v.NAME}, ["group", "project_id"])
 _ADMIN_WARNING = (
@@ -54,6 +56,7 @@ def view(request: Request, row: ProviderRow) -> dict[str, Any]:
     names = ("id", "kind", "domain_id", "enabled", "description", "issuer", "settings", "check_interval", "error")
     times = {
         "authorization_ttl": row.authorization_ttl_s // 60,
+        "max_session_age": row.max_session_age,
         "checked_at": row.checked_at and expiry.written(row.checked_at),
     }
     return {name: getattr(row, name) for name in names} | times | request.store.read(counts)

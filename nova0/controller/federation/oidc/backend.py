@@ -20,7 +20,7 @@ from nova0.controller.identity.credentials import KEY_FILE, Vault
 
 MAX_CONCURRENT = 8
 SAVE_RETRIES, SAVE_INTERVAL_S = 60, 0.5
-_USER_ERRORS = ("invalid_grant", "interaction_required", "login_required")
+_USER_ERRORS = ("invalid_grant", "interaction_required", "login_required", "consent_required")
 
 
 def check(store: Store, state_dir: Path, provider: ProviderRow) -> None:
@@ -69,8 +69,7 @@ def _refresh(store: Store, vault: Vault, provider: ProviderRow, client: Client, 
     try:
         tokens = client.fetch_tokens("refresh_token", refresh_token=token)
     except Rejected as error:
-        is_vague = error.status == 400 and error.error in ("", "invalid_request")
-        if error.error not in _USER_ERRORS and not (is_vague and client.introspect(token).get("active") is False):
+        if not _is_about_user(client, token, error):
             raise
         reason = f"the provider has removed the user or ended the session ({error.cause})"
         store.write(lambda: accounts.suspend(user_id, reason, as_of) if is_unchanged() else None)
@@ -80,6 +79,15 @@ def _refresh(store: Store, vault: Vault, provider: ProviderRow, client: Client, 
     found = claims.of_grant(client, tokens, subject=account.subject)
     profile = claims.profile(client.settings, found, protocol_id=account.protocol_id, as_of=as_of)
     store.write(lambda: is_unchanged() and accounts.apply(provider, profile))
+
+
+def _is_about_user(client: Client, token: str, error: Rejected) -> bool:
+    """Return whether the rejection of a refresh token is a statement about its user."""
+    if error.error == "access_denied":  # A gateway or a blocked client would get this answer for any token.
+        return client.error_for_unknown_token() != error.error
+    if error.status == 400 and error.error in ("", "invalid_request"):
+        return client.introspect(token).get("active") is False
+    return error.error in _USER_ERRORS
 
 
 def _save_token(store: Store, account: AccountRow, sealed: str) -> None:

@@ -130,6 +130,14 @@ class Client:
                 return True
         return bool(self._secret and self.introspect(_UNKNOWN_TOKEN))
 
+    def error_for_unknown_token(self) -> str:
+        """Return the OAuth error code with which the provider rejects a refresh token that it has never issued."""
+        try:
+            self.fetch_tokens("refresh_token", refresh_token=_UNKNOWN_TOKEN)
+        except Rejected as error:
+            return error.error
+        return ""
+
     def authorization_url(self, **parameters: str) -> str:
         if self.issuer == GOOGLE:  # Google has no scope offline_access.
             parameters |= {"access_type": "offline", "prompt": "consent"}

@@ -10,6 +10,7 @@ import base64
 import hmac
 import secrets
 import time
+from dataclasses import replace
 from typing import Any
 
 import msgspec
@@ -103,6 +104,8 @@ class Flows:
         found = claims.of_bearer(self._client, token)
         as_of = min(found["iat"], self._started_at)
         profile = claims.profile(self._client.settings, found, protocol_id=protocol_id, as_of=as_of)
+        if isinstance(auth_time := found.get("auth_time"), int | float) and 0 < auth_time < as_of:
+            profile = replace(profile, authenticated_at=auth_time)
         return sign_in.issue_token(self._caller, self._provider, profile, needs_role=False)
 
     def _finish(self, tokens: Tokens, nonce: str = "") -> tuple[str, Identity]:
