@@ -2,7 +2,7 @@
 
 import pytest
 
-from nova0.controller.auth.aws_policy import access, conditions, document
+from nova0.controller.auth.aws_policy import access, conditions, document, user_names
 from nova0.controller.auth.aws_policy.requester import Requester, RoleSession, account_id, user_arn
 from nova0.controller.caller import Caller
 from nova0.controller.context import RequestContext
@@ -75,12 +75,13 @@ def test_condition_operators(operator, wanted, passing, failing):
     ] == passing
 
 
-def test_a_role_needs_its_own_allow_and_no_deny_for_itself_or_its_sponsors():
+def test_a_role_needs_its_own_allow_and_no_deny_for_itself_or_its_sponsors(monkeypatch):
+    monkeypatch.setattr(user_names, "of", lambda _: user_names.UserNames("p", "u", ("reader",), ("reader",)))
     deny, public = GET | {"Effect": "Deny"}, GET | {"Principal": "*"}
     assert not decide([GET]).denied and not decide([{"NotAction": "S3:put*", "NotResource": "arn:aws:s3:::c"}]).denied
     assert decide([GET, deny]).denied and decide([GET | {"Action": "s3:PutObject"}], [public]).denied
     assert decide([GET], [public], owner="other").denied
-    assert decide([GET], [deny | {"Principal": {"AWS": user_arn(READER)}}]).denied
+    assert decide([GET], [deny | {"Principal": {"AWS": user_arn("p", "reader")}}]).denied
 
 
 def test_a_grant_to_an_account_does_not_let_its_readers_write():

@@ -65,6 +65,7 @@ class UserRow(Table):
     options = JsonField(default=dict)
     provider_id = CharField(default="")  # A local user has no identity provider.
     valid_until = FloatField(null=True)  # The provider must confirm the user again before this time. 0 is a suspension.
+    policy_name = CharField(null=True, index=True)  # It replaces `name` in AWS policies, and never changes.
 
     publishes = (Publication("identity", TO_ADMINS, ignored_columns=("failed_log_ins", "failed_at", "valid_until")),)
 

@@ -6,7 +6,7 @@ import logging
 import time
 from typing import Any
 
-from peewee import Case
+from peewee import Case, fn
 
 from nova0.controller.db.base_table import new_id
 from nova0.controller.db.identity_tables import MembershipRow, UserRow
@@ -94,7 +94,8 @@ def apply_time_limits(provider: ProviderRow) -> None:
         session_end = AccountRow.signed_in_at + provider.max_session_age
         end = Case(None, [(session_end < end, session_end)], end)
     of_user = AccountRow.select(end).where(AccountRow.user_id == UserRow.id)
-    UserRow.update(valid_until=of_user).where(UserRow.provider_id == provider.id, UserRow.valid_until > 0).execute()
+    active = (UserRow.provider_id == provider.id, UserRow.valid_until > 0)
+    UserRow.update(valid_until=fn.COALESCE(of_user, UserRow.valid_until)).where(*active).execute()
 
 
 def current(provider: ProviderRow) -> ProviderRow:
@@ -130,15 +131,17 @@ def _save_user(provider: ProviderRow, id: str, name: str, email: str) -> None:
             "domain_id = ? AND name = ? AND id != ? AND valid_until = 0", provider.domain_id, name, id
         ):
             renamed = entitlements.free_name(UserRow, old.domain_id, f"{name[:200]} (suspended)", old.id)
-            UserRow.change({"id": old.id}, name=renamed)
+            UserRow.change({"id": old.id}, name=renamed, policy_name=old.policy_name or old.name)
     columns: dict[str, Any] = {
         "name": entitlements.free_name(UserRow, provider.domain_id, name, id),
         "email": printable(email) or None,
     }
     user = UserRow.one("id", id)
     if user is None:  # A new series keeps the tokens of a deleted user with the same ID invalid.
+        is_reused = UserRow.where("domain_id = ? AND policy_name = ?", provider.domain_id, columns["name"])
         UserRow.create(
             id=id,
+            policy_name=id if is_reused else None,
             domain_id=provider.domain_id,
             provider_id=provider.id,
             valid_until=0.0,
@@ -146,4 +149,5 @@ def _save_user(provider: ProviderRow, id: str, name: str, email: str) -> None:
             **columns,
         )
     elif columns != {"name": user.name, "email": user.email}:
-        UserRow.change({"id": id}, **columns)
+        # Some providers let users rename themselves, which must not change the AWS policies that apply to them.
+        UserRow.change({"id": id}, policy_name=user.policy_name or user.name, **columns)

@@ -10,7 +10,8 @@ from nova0.config import CONF
 from nova0.controller.api.aws import other_services, routing, shapes, signing, ssm
 from nova0.controller.api.aws.message import XML_DECLARATION, Message, Response, decode_form, escape, printable
 from nova0.controller.api.http import bodies
-from nova0.controller.auth.aws_policy.requester import account_id, user_arn
+from nova0.controller.auth.aws_policy import user_names
+from nova0.controller.auth.aws_policy.requester import account_id
 from nova0.controller.caller import Caller
 from nova0.controller.ec2 import execution
 from nova0.controller.errors import ApiError, AwsError
@@ -45,8 +46,8 @@ _AUTHENTICATION = {  # These are the codes of EC2 for the errors of `signing`.
 
 def _caller_identity(caller: Caller) -> dict[str, Any]:
     context, session = caller.context, caller.aws.session
-    user_id, arn = (session.user_id, session.arn) if session else (context.user_id, user_arn(context))
-    return {"UserId": user_id, "Account": account_id(context.project_id), "Arn": arn}
+    arn = session.arn if session else caller.store.read(lambda: user_names.of(context).arn)
+    return {"UserId": (session or context).user_id, "Account": account_id(context.project_id), "Arn": arn}
 
 
 IDENTITY_ACTIONS: dict[str, tuple[str, Callable[[Caller], dict[str, Any]]]] = {  # These need no role.

@@ -5,10 +5,10 @@ from __future__ import annotations
 import time
 from typing import NamedTuple, Protocol
 
-from nova0.controller.auth.aws_policy import document
+from nova0.controller.auth.aws_policy import document, user_names
 from nova0.controller.auth.aws_policy.conditions import Keys
 from nova0.controller.auth.aws_policy.document import EVERYONE, Policy
-from nova0.controller.auth.aws_policy.requester import MAX_VALUE_CHARS, Requester, RoleSession, account_id, user_arn
+from nova0.controller.auth.aws_policy.requester import MAX_VALUE_CHARS, Requester, RoleSession, account_id
 from nova0.controller.context import RequestContext
 from nova0.controller.errors import ApiError, AwsError
 from nova0.controller.formats.times import timestamp
@@ -37,7 +37,10 @@ def decide(
     keys: Keys | None = None,
     policy: Policy | None = None,
 ) -> Decision:
-    """Decide on an action for a resource that a project owns. `policy` is the resource's own policy, if it has one."""
+    """Decide on an action for a resource that a project owns.
+
+    `policy` is the resource's own policy, if it has one. In that case, call the function inside a transaction.
+    """
     context, session = caller.context, caller.aws.session
     if session is None and policy is None:
         return Decision()
@@ -59,13 +62,17 @@ def decide(
             )
 
     def of_resource(user: RequestContext, role: RoleSession | None) -> Decision:
+        if policy is None:
+            return Decision()
         names, own_keys = _principal(user, role)
-        applying = (
-            [one for one in policy.statements if one.applies(action, resource, {**known, **own_keys})] if policy else []
-        )
+        named = user_names.of(user) if user.project_id and not role and policy.has_user_names else None
+        applying = [one for one in policy.statements if one.applies(action, resource, {**known, **own_keys}, named)]
         account = {account_id(user.project_id)} if user.project_id else set()
-        if any(not one.allows and one.principals & (names | account) for one in applying):
+        denied_names = names | account | (named.principals(allows=False) if named else set())
+        if any(not one.allows and one.principals & denied_names for one in applying):
             return Decision(denied=True)
+        if named:
+            names |= named.principals(allows=True)
         # A grant to a whole account does not turn its readers into writers.
         if ("reader" if action.startswith(("s3:Get", "s3:List")) else "member") in user.roles:
             names |= account
@@ -98,5 +105,6 @@ def _principal(user: RequestContext, role: RoleSession | None) -> tuple[set[str]
     if role:
         keys |= {"aws:principaltype": "AssumedRole", "aws:principalarn": role.role_arn, "aws:userid": role.user_id}
         return {EVERYONE, role.role_arn, role.arn}, keys
-    keys |= {"aws:principaltype": "User", "aws:principalarn": user_arn(user), "aws:userid": user.user_id}
-    return {EVERYONE, user_arn(user)}, keys | {"aws:username": user.user_name}
+    # These two values only show that the keys exist. `user_names` decides which names select a user.
+    keys |= dict.fromkeys(("aws:principalarn", "aws:username"), user.user_id)
+    return {EVERYONE}, keys | {"aws:principaltype": "User", "aws:userid": user.user_id}

@@ -85,11 +85,11 @@ class Condition:
 
     name: str
     key: str
+    texts: list[str]
     values: list[Any]
     quantifier: str
     is_negated: bool
     if_exists: bool
-    has_wildcard: bool
 
     def is_met(self, keys: Keys) -> bool:
         found = keys.get(self.key, ())
@@ -99,7 +99,7 @@ class Condition:
         if not actual and self.if_exists:
             return True
         needs_all = self.quantifier == "ForAllValues" or (self.is_negated and not self.quantifier)
-        return (all if needs_all else any)(self._matches(one) != self.is_negated for one in actual)
+        return (all if needs_all else any)(self.matches(one) != self.is_negated for one in actual)
 
     @property
     def limits_callers(self) -> bool:
@@ -108,9 +108,16 @@ class Condition:
             return False
         if (self.name, self.key) == ("IpAddress", "aws:sourceip"):
             return all(one.prefixlen >= one.max_prefixlen // 4 for one in self.values)
-        return self.key in _IDENTIFYING_KEYS and self.name.startswith(("String", "Arn")) and not self.has_wildcard
+        has_wildcard = any("*" in one or "?" in one for one in self.texts)
+        return self.key in _IDENTIFYING_KEYS and self.name.startswith(("String", "Arn")) and not has_wildcard
 
-    def _matches(self, text: str) -> bool:
+    @property
+    def tests_name(self) -> bool:
+        """Return whether the condition compares a key that contains the name of a user."""
+        return self.key in ("aws:principalarn", "aws:username") and self.name != "Null"
+
+    def matches(self, text: str) -> bool:
+        """Return whether a request's value matches any of the policy's values, regardless of a negation."""
         convert, _, compare = _OPERATORS[self.name]
         try:
             actual = convert(text)
@@ -135,9 +142,9 @@ def parse(written: str, key: str, texts: list[str]) -> Condition:
     return Condition(
         name=name,
         key=key.lower(),
+        texts=texts,
         values=values,
         quantifier=quantifier,
         is_negated=is_negated,
         if_exists=written.endswith("IfExists"),
-        has_wildcard=any("*" in one or "?" in one for one in texts),
     )

@@ -6,12 +6,13 @@ import json
 import re
 from collections.abc import Collection
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from typing import Any, NamedTuple
 
 from nova0.controller.auth.aws_policy import conditions
 from nova0.controller.auth.aws_policy.conditions import Condition, Keys
 from nova0.controller.auth.aws_policy.conditions import PolicyError as PolicyError
+from nova0.controller.auth.aws_policy.user_names import UserNames
 
 MAX_BYTES = 20 << 10
 EVERYONE = "*"
@@ -41,10 +42,13 @@ class Statement:
     resources: Patterns
     conditions: list[Condition]
 
-    def applies(self, action: str, resource: str, keys: Keys) -> bool:
+    def applies(self, action: str, resource: str, keys: Keys, user: UserNames | None = None) -> bool:
         """Return whether the statement covers a request, apart from its principal. The keys must be in lowercase."""
         is_covered = self.actions.match(action.lower()) and self.resources.match(resource)
-        return is_covered and all(one.is_met(keys) for one in self.conditions)
+        return is_covered and all(
+            user.meets(one, allows=self.allows) if user and one.tests_name else one.is_met(keys)
+            for one in self.conditions
+        )
 
 
 @dataclass(frozen=True)
@@ -56,6 +60,14 @@ class Policy:
         """Return whether the policy grants something to callers that it does not identify."""
         return any(
             one.allows and EVERYONE in one.principals and not any(each.limits_callers for each in one.conditions)
+            for one in self.statements
+        )
+
+    @cached_property
+    def has_user_names(self) -> bool:
+        """Return whether a decision can depend on the name of a user."""
+        return any(
+            any(":user/" in name for name in one.principals) or any(each.tests_name for each in one.conditions)
             for one in self.statements
         )
 

@@ -48,5 +48,5 @@ def account_id(project_id: str) -> str:
     return f"{int.from_bytes(hashlib.sha256(project_id.encode()).digest()[:8]) % (9 * 10**11) + 10**11}"
 
 
-def user_arn(context: RequestContext) -> str:
-    return f"arn:aws:iam::{account_id(context.project_id)}:user/{context.user_name}"
+def user_arn(project_id: str, name: str) -> str:
+    return f"arn:aws:iam::{account_id(project_id)}:user/{name}"

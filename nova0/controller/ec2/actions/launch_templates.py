@@ -7,8 +7,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from nova0.controller.auth.aws_policy import access
-from nova0.controller.auth.aws_policy.requester import user_arn
+from nova0.controller.auth.aws_policy import access, user_names
 from nova0.controller.db.base_table import now
 from nova0.controller.ec2.account import Account, Item, bad_combination, invalid, missing, random_id
 from nova0.controller.ec2.actions import tags
@@ -234,7 +233,7 @@ def _number(row: RecordRow, version: str) -> str:
 
 
 def _creator(account: Account) -> str:
-    return session.arn if (session := account.caller.aws.session) else user_arn(account.caller.context)
+    return session.arn if (session := account.caller.aws.session) else user_names.of(account.caller.context).arn
 
 
 def _names(row: RecordRow) -> Item:
