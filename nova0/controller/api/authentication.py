@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from nova0.controller.api.http import connections
 from nova0.controller.api.http.connections import GaveWay
+from nova0.controller.auth import stack_accounts
 from nova0.controller.auth.attempts import Attempt, TooMany
 from nova0.controller.auth.tokens import Identity, TokenInvalid, Tokens
 from nova0.controller.cells.child import access as parent_access
@@ -26,16 +27,22 @@ _PARTS_MOST = 12  # of a path that a rule can fit
 
 
 def identify(environ: dict[str, Any], tokens: Tokens, public_url: str, store: Store | None = None) -> Identity:
-    """Return the holder of X-Auth-Token, or raise ApiError 401. With `store`, the holder may be this cell's parent."""
+    """Return the holder of X-Auth-Token, or raise ApiError 401. With `store`, the holder may be this cell's parent.
+
+    Raise Forbidden if the holder is the account of a Heat stack, and the request is not among its few calls.
+    """
     text = environ.get("HTTP_X_AUTH_TOKEN", "").strip()
     if not text:
         raise unauthorized(public_url)
     try:
         if store and text.startswith(TOKEN_PREFIX):
             return parent_access.authenticate(store, text, environ["nova0.path"])
-        return tokens.validate(text)
+        identity = tokens.validate(text)
     except TokenInvalid:
         raise unauthorized(public_url) from None
+    if stack_accounts.is_stack_account(identity.user_id, identity.user_domain[0]):
+        stack_accounts.check_call(environ["REQUEST_METHOD"], environ["nova0.path"])
+    return identity
 
 
 def check_access_rules(identity: Identity, service: str, method: str, path: str, public_url: str) -> None:

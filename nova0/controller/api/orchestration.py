@@ -1,24 +1,27 @@
-"""Forwards the Orchestration API to Heat, which applies its own policy and validation."""
+"""Forwards the Orchestration API to Heat, which also applies its own policy and validation."""
 
 from __future__ import annotations
 
 import http.client
+import re
 import socket
 from collections import Counter
 from contextlib import closing
 from typing import Any
-from urllib.parse import quote, urlsplit
+from urllib.parse import parse_qs, quote, urlsplit
 
 from nova0.controller.api.http import bodies
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
-from nova0.controller.errors import ApiError, Forbidden, NotFound
+from nova0.controller.auth import stack_accounts
+from nova0.controller.errors import ApiError, BadRequest, Forbidden, NotFound
 from nova0.controller.heat import sandbox, service
 
 TIMEOUT_S = 120.0
 MAX_RESPONSE_BYTES = 64 << 20
 MAX_REQUESTS, MAX_REQUESTS_PER_PROJECT = 128, 32
 _PATH, _STATUSES = "/v1/<path:path>", (201, 202, 204, 302)
+_NOT_UPDATES = re.compile(r"[^/]+/(software_deployments/[^/]+|stacks/[^/]+/[^/]+/(preview|resources/[^/]+))")
 _RETRY = {"Retry-After": "5"}
 _in_progress = Counter[str]()
 
@@ -44,11 +47,7 @@ def forward(request: Request, path: str) -> Answer:
             503, "Heat is not running. Retry, or ask an administrator to run `nova0 doctor`.", headers=_RETRY
         )
     project_id, method = request.project_id, request.environ["REQUEST_METHOD"]
-    if request.who.credential and (method, path) == ("POST", f"{project_id}/stacks"):
-        raise Forbidden(
-            "An application credential cannot create a stack, because Heat needs a trust. "
-            "Sign in with a password or with OpenID Connect."
-        )
+    _authorize(request, method, path)
     body = bodies.read_bytes(request.environ)
     if _in_progress[project_id] >= MAX_REQUESTS_PER_PROJECT or _in_progress.total() >= MAX_REQUESTS:
         raise ApiError(429, "Too many requests to Heat are in progress. Retry the request.", headers=_RETRY)
@@ -61,6 +60,29 @@ def forward(request: Request, path: str) -> Answer:
         _in_progress[project_id] -= 1
         if not _in_progress[project_id]:
             del _in_progress[project_id]
+
+
+def _authorize(request: Request, method: str, path: str) -> None:
+    """Raise ApiError if a request could make Heat act with rights that the caller lacks."""
+    who = request.who
+    if "_method" in parse_qs(request.environ["QUERY_STRING"]):  # Heat would use it instead of the checked method.
+        raise BadRequest("The parameter _method is not supported. Send the request with that method.")
+    if method in ("GET", "HEAD") or (method, path) == ("POST", f"{request.project_id}/stacks/preview"):
+        return
+    # Heat's policy would let a reader signal a resource and check a stack.
+    if "member" not in who.effective_roles and not stack_accounts.is_stack_account(who.user_id, who.user_domain[0]):
+        raise Forbidden("Only a member of the project can change or signal a stack.")
+    if who.credential and (method, path) == ("POST", f"{request.project_id}/stacks"):
+        raise Forbidden(
+            "An application credential cannot create a stack, because Heat needs a trust. "
+            "Sign in with a password or with OpenID Connect."
+        )
+    is_update = method in ("PUT", "PATCH") and not _NOT_UPDATES.fullmatch(path)
+    if is_update and who.credential and who.credential.access_rules:
+        raise Forbidden(
+            "An application credential with access rules cannot update a stack, because the rules do not apply to "
+            "the work that follows a signal. Use a credential without access rules."
+        )
 
 
 def _status(request: Request) -> str:

@@ -26,7 +26,7 @@ from typing import Any, TypeVar, cast
 import msgspec
 from cryptography.fernet import Fernet, InvalidToken
 
-from nova0.controller.auth import expiry
+from nova0.controller.auth import expiry, stack_accounts
 from nova0.controller.auth.assignments import Role, Roles, implied, role_ids
 from nova0.controller.db.identity_tables import (
     ApplicationCredentialRow,
@@ -280,6 +280,8 @@ def look_up(claims: Claims) -> Identity:
     elif claims.scope == "system":
         more = {"system": True}
     _check_expiry(user)
+    if stack_accounts.is_stack_account(user.id, user.domain_id):
+        _check_stack_account(user, claims)
     known, holder = Roles(), user
     if claims.trust_id:
         more["trust"] = trust = TrustRow.one("id", claims.trust_id)
@@ -289,6 +291,8 @@ def look_up(claims: Claims) -> Identity:
         if mark_of(holder) != claims.source_mark:
             raise TokenInvalid("the trustor changed their password or was disabled after the token was issued")
         _enabled_domain((user if trust.impersonation else holder).domain_id)  # the other's is looked at below
+        if stack_accounts.is_stack_account(holder.id, holder.domain_id):
+            raise TokenInvalid("the account of a stack cannot be a trustor")
         user = holder if trust.impersonation else user
     roles = known.given_by(role_ids(holder.id, target)) if claims.scope else []
     if claims.trust_id:
@@ -314,6 +318,17 @@ def look_up(claims: Claims) -> Identity:
         roles=roles,
         **more,
     )
+
+
+def _check_stack_account(user: UserRow, claims: Claims) -> None:
+    """Raise TokenInvalid for a credential that the account has created, or while the stack's project is inactive."""
+    if claims.is_delegated:
+        raise TokenInvalid("the account of a stack can log in only with its password")
+    owner = stack_accounts.owner_of(user.default_project_id)
+    if owner is None or not owner.enabled:
+        raise TokenInvalid("the project of the stack was deleted or disabled")
+    _enabled_domain(owner.domain_id)
+    _check_expiry(owner)
 
 
 def _check_expiry(row: UserRow | ProjectRow | str) -> None:

@@ -61,6 +61,7 @@ def settings(services: Services, password: str, key: str) -> dict[str, Any]:
             "stack_user_domain_id": STACK_DOMAIN_ID,
             "stack_domain_admin": accounts.NAME,
             "stack_domain_admin_password": password,
+            "trusts_delegated_roles": accounts.DELEGATED_ROLE,
             "max_stacks_per_tenant": MAX_STACKS_PER_PROJECT,
             # Heat's own defaults for these three options need the CloudFormation API.
             "default_user_data_format": "RAW",

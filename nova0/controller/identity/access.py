@@ -13,15 +13,15 @@ from collections.abc import Iterable
 from typing import Any, NoReturn
 
 from nova0.controller import errors
-from nova0.controller.auth import assignments, expiry
+from nova0.controller.auth import assignments, expiry, stack_accounts
 from nova0.controller.caller import Caller
 from nova0.controller.db.identity_tables import AssignmentRow, ProjectRow, RoleRow, TrustRow
 from nova0.controller.identity.rows import Row, get_row
 
 MANAGER_GRANTABLE_ROLES = ("reader", "member", "manager")
 MAX_PER_DOMAIN = 1000  # The limit for managers. It applies separately to users, groups and projects.
-# Heat manages this domain. Its manager can also grant this role and set user options, and has no limit of accounts.
-STACK_DOMAIN_ID, STACK_USER_ROLE = "b7a1c3de5f0249c68d41e97a20c6f3b5", "heat_stack_user"
+# Heat manages this domain. Its manager can also grant this role and set user options. Its limits apply to each project.
+STACK_DOMAIN_ID, STACK_USER_ROLE = stack_accounts.DOMAIN_ID, "heat_stack_user"
 _ASK_ADMINISTRATOR = " The target has roles that a manager cannot grant: ask an administrator."
 
 

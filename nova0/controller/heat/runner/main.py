@@ -15,7 +15,7 @@ import traceback
 from collections.abc import Callable
 from typing import Any
 
-from . import cleanup, database, templates, transport
+from . import cleanup, database, signals, templates, transport
 
 REPORT_INTERVAL_S, CLEANUP_INTERVAL_S = 0.5, 3600.0
 THREAD_STACK_BYTES = 4 << 20
@@ -42,6 +42,7 @@ def _run() -> None:
     _open_database()
     from heat.engine.service import EngineService
 
+    signals.restrict()
     cleanup.fail_interrupted()
     EngineService("heat", "engine").start()
 

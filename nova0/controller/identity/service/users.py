@@ -8,6 +8,7 @@ from typing import Any
 from msgspec import UNSET, UnsetType
 
 from nova0.controller import errors, hooks
+from nova0.controller.auth import stack_accounts
 from nova0.controller.auth.tokens import void_all
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.identity_tables import ProjectRow, UserRow
@@ -57,6 +58,8 @@ def create(caller: Caller, wanted: UserAttributes) -> UserRow:
     def closure() -> UserRow:
         external.check_writable(domain_id)
         access.check_domain_limit(caller, UserRow, domains.find(domain_id).id, "users")
+        if domain_id == stack_accounts.DOMAIN_ID:
+            stack_accounts.check_limit(wanted.default_project_id or None)
         return _save(caller, UserRow(id=uuid.uuid4().hex, domain_id=domain_id), wanted, hashed, new=True)
 
     return commit(caller, closure)
@@ -104,6 +107,8 @@ def change_password(caller: Caller, user_id: str, *, old: str, new: str, judge: 
     except login.LoginRefused:
         raise access.unauthorized(caller.services.public_url) from None
     external.check_local(proved, "the password")
+    if stack_accounts.is_stack_account(proved.id, proved.domain_id):
+        access.refuse("change_password", " Heat manages the accounts of its stacks.")
     passwords.may_choose(proved, new)
     hashed = passwords.hash_new(new)
 
