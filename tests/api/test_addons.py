@@ -1,5 +1,7 @@
 """The controller's side of the Heat add-on. tests/contract/test_heat.py runs the real Heat."""
 
+import shutil
+from pathlib import Path
 from unittest.mock import Mock
 
 import gevent
@@ -11,7 +13,7 @@ from gevent.queue import Queue
 
 from nova0.controller.api import orchestration
 from nova0.controller.db.identity_tables import RoleRow
-from nova0.controller.heat import accounts, checkpoints, installation
+from nova0.controller.heat import accounts, checkpoints, installation, service
 from nova0.controller.heat.checkpoints import Checkpoint, Report, Stopped
 from nova0.controller.heat.runner.database import MAX_BLOCKS
 from nova0.controller.heat.tables import BlockRow, HeatRow
@@ -128,3 +130,38 @@ def test_a_failed_download_names_its_cause_and_leaves_nothing(tmp_path, monkeypa
     with pytest.raises(installation.InstallationFailed, match=r"No matching distribution.*package index"):
         installation.install(tmp_path)
     assert not installation.directory(tmp_path).exists()
+
+
+def test_a_changed_pin_asks_for_a_new_installation_which_spares_the_running_one(top, tmp_path, monkeypatch):
+    state, commands = top.services.state_dir, []
+    monkeypatch.setattr(installation, "_missing_sandbox", lambda: "")
+    monkeypatch.setattr(installation, "REQUIREMENTS", pins := tmp_path / "requirements.txt")
+
+    def run(command, remedy):
+        commands.extend(command)
+        if "venv" in command:
+            Path(command[-1]).mkdir(parents=True)
+            shutil.copy(pins, command[-1])
+        elif "broken" in pins.read_text():
+            raise installation.InstallationFailed(remedy)
+
+    def in_use():
+        assert not installation.obstacle(state)
+        return (installation.directory(state) / pins.name).read_text(), len(service.issues(top.services))
+
+    monkeypatch.setattr(installation, "_run", run)
+    pins.write_text("six==1")
+    installation.install(state)
+    enable(top)
+    pins.write_text("# A comment changes nothing.\nsix==1")
+    assert in_use() == ("six==1", 0) and "--require-hashes" in commands
+    pins.write_text("broken==1")
+    with pytest.raises(installation.InstallationFailed):
+        installation.install(state)
+    pins.write_text("six==2")
+    installation.install(state)
+    assert in_use() == ("six==1", 1)
+    installation.activate_replacement(state)
+    assert in_use() == ("six==2", 0)
+    ok(top.admin.delete(HEAT))
+    installation.remove(state)

@@ -1,5 +1,6 @@
 """The real Heat obeys projects, roles and purges, stays in its sandbox, and can be removed."""
 
+import copy
 import json
 import os
 import re
@@ -18,6 +19,7 @@ from packaging.utils import canonicalize_name
 from nova0.controller.heat import installation, sandbox
 from nova0.controller.identity.access import STACK_DOMAIN_ID
 from tests import heat
+from tests.contract.example import unique
 from tests.contract.lab import IDENTITY, Refused, moved_away, refusal, running
 from tests.contract.test_health import metric
 from tests.heat import Stack, root, template
@@ -100,6 +102,49 @@ def waiting(tenant, name="waiting"):
     return stack
 
 
+def scaling(**network):
+    """Return a template whose policy `grow` adds a network with these properties to an empty group."""
+    group = {"min_size": 0, "max_size": 9, "resource": {"type": "OS::Neutron::Net", "properties": network}}
+    grow = {"adjustment_type": "change_in_capacity", "scaling_adjustment": 1}
+    return template(
+        group=("Heat::AutoScalingGroup", group),
+        grow=("Heat::ScalingPolicy", grow | {"auto_scaling_group_id": {"get_resource": "group"}}),
+        handle=("Heat::WaitConditionHandle", {}),
+    )
+
+
+def grow(stack, tenant):
+    """Signal the policy of a stack, and return the status with which the change of its group ends."""
+
+    def ended():
+        path = f"{root(tenant)}/stacks?show_nested=true"
+        [group] = (one for one in tenant.call("GET", path)["stacks"] if one["parent"] == stack.id)
+        return group["stack_status"] in ("UPDATE_COMPLETE", "UPDATE_FAILED") and group["stack_status"]
+
+    tenant.call("POST", f"{stack.path}/resources/grow/signal")
+    return wait_until(ended, "the group has changed", 120, 0.3)
+
+
+def with_token(tenant, token):
+    other = copy.copy(tenant)
+    other.token = token
+    return other
+
+
+def with_credential(tenant, **more):
+    path, key = f"{IDENTITY}/users/{tenant.user_id}/application_credentials", "application_credential"
+    made = tenant.call("POST", path, {key: {"name": unique()} | more})[key]
+    auth = {"identity": {"methods": [key], key: {"id": made["id"], "secret": made["secret"]}}}
+    answer = tenant.request("POST", f"{IDENTITY}/auth/tokens", {"auth": auth})
+    return with_token(tenant, answer.headers["X-Subject-Token"])
+
+
+def handle_of(stack):
+    """Return the token of the stack's wait condition handle, and the URL for its signals."""
+    command = stack.call("GET", f"{stack.path}/resources/handle")["resource"]["attributes"]["curl_cli"]
+    return re.search("X-Auth-Token: ([^']+)", command)[1], command.split()[-1]
+
+
 def test_a_stack_obeys_projects_and_roles_and_leaves_nothing(lab):
     owner, stranger, before = lab.tenant(), lab.tenant(), accounts(lab)
     stack, reader = Stack(owner, SMALL).wait(), lab.tenant("reader", of=owner)
@@ -120,12 +165,89 @@ def test_a_stack_obeys_projects_and_roles_and_leaves_nothing(lab):
 
 def test_a_signal_completes_a_wait_condition_and_its_token_can_do_nothing_else(lab):
     stack = waiting(lab.tenant())
-    command = stack.call("GET", f"{stack.path}/resources/handle")["resource"]["attributes"]["curl_cli"]
-    headers = {"X-Auth-Token": re.search("X-Auth-Token: ([^']+)", command)[1]}
+    token, url = handle_of(stack)
+    headers = {"X-Auth-Token": token}
+    key = {"keypair": {"name": "mine"}}
+    assert requests.post(f"{lab.url}/v2.1/os-keypairs", json=key, headers=headers, timeout=60).status_code == 403
     for path in ("/v2.1/servers", f"{IDENTITY}/users", stack.path):
         assert requests.get(lab.url + path, headers=headers, timeout=60).status_code == 403
-    assert requests.post(command.split()[-1], json={"data": "ready"}, headers=headers, timeout=60).ok
+    assert requests.post(url, json={"data": "ready"}, headers=headers, timeout=60).ok
     assert json.loads(stack.wait().outputs()["data"]) == {"1": "ready"}
+    stack.delete()
+
+
+def test_a_guest_polls_its_metadata_and_signals_its_deployment(lab):
+    tenant = lab.tenant()
+    flavor = lab.admin.call("POST", "/v2.1/flavors", {"flavor": {"name": unique(), "ram": 64, "vcpus": 1, "disk": 1}})
+    server = {"image": tenant.need("images"), "flavor": flavor["flavor"]["id"], "user_data_format": "SOFTWARE_CONFIG"}
+    resources = {
+        "server": ("Nova::Server", server | {"networks": [{"allocate_network": "none"}]}),
+        "config": ("Heat::SoftwareConfig", {"config": "true"}),
+        "run": ("Heat::SoftwareDeployment", {name: {"get_resource": name} for name in ("server", "config")}),
+    }
+    stack = Stack(tenant, template(**resources))
+
+    def as_guest(user_id, password, project_id, **_):
+        identity = {"methods": ["password"], "password": {"user": {"id": user_id, "password": password}}}
+        auth = {"identity": identity, "scope": {"project": {"id": project_id}}}
+        answer = tenant.request("POST", f"{IDENTITY}/auth/tokens", {"auth": auth})
+        return with_token(tenant, answer.headers["X-Subject-Token"]), f"/nova0/heat/v1/{project_id}/stacks"
+
+    def metadata():
+        with suppress(Refused):
+            found = tenant.call("GET", f"{stack.path}/resources/server/metadata")["metadata"]
+            return found.get("deployments") and found
+
+    guest, stacks = as_guest(**wait_until(metadata, stack.show, 120, 0.3)["os-collect-config"]["heat"])
+    assert guest.request("GET", f"{stacks}/lab", allow_redirects=False).status_code == 302
+    [deployment] = guest.call("GET", f"{stacks}/lab/{stack.id}/resources/server/metadata")["metadata"]["deployments"]
+    guest, stacks = as_guest(**{one["name"].removeprefix("deploy_"): one.get("value") for one in deployment["inputs"]})
+    guest.call("POST", f"{stacks}/lab/{stack.id}/resources/run/signal", {"deploy_status_code": 0})
+    stack.wait().delete()
+
+
+def test_a_signal_has_only_the_rights_of_a_member(lab):
+    admin = lab.tenant("admin")
+    member = with_credential(admin, roles=[{"name": "member"}])
+    stack = Stack(admin, template()).wait()
+    stack.call = member.call
+    assert grow(stack.update(scaling(shared=True)), member) == "UPDATE_FAILED"
+    assert lab.inventory(admin)["networks"] == 0
+    stack.call = admin.call
+    stack.delete()
+
+
+def test_no_request_of_a_reader_changes_a_stack(lab):
+    owner = lab.tenant()
+    stack, reader = Stack(owner, scaling()).wait(), lab.tenant("reader", of=owner)
+    signal_path, actions = f"{stack.path}/resources/grow/signal", f"{stack.path}/actions"
+    for request in ("POST", signal_path), ("POST", actions, {"check": None}), ("GET", f"{signal_path}?_method=POST"):
+        assert refusal(reader.call, *request).status in (400, 403)
+    token, url = handle_of(stack)  # A reader can see this token too.
+    assert (
+        refusal(with_token(reader, token).call, "POST", url.removeprefix(lab.url).replace("/handle/", "/grow/")).status
+        == 403
+    )
+    assert reader.call("POST", f"{root(owner)}/stacks/preview", {"stack_name": "other", "template": template()})
+    assert stack.show()["stack_status"] == "CREATE_COMPLETE" and lab.inventory(owner)["networks"] == 0
+    assert grow(stack, owner) == "UPDATE_COMPLETE" and lab.inventory(owner)["networks"] == 1
+    stack.delete()
+
+
+def test_an_outdated_installation_runs_until_a_new_one_replaces_it(lab):
+    def doctor():
+        return lab.controller.run("doctor", "--fake", code=None).stdout
+
+    state, stack = lab.controller.state, Stack(lab.tenant(), template()).wait()
+    subprocess.run(["cp", "-al", installation.directory(state), state / "addons/heat.new"], check=True)
+    [mark] = installation.directory(state).glob("heat-*")
+    mark.unlink()
+    mark.touch()  # Release 0.3.0 left this file empty.
+    before = process(lab)
+    assert "nova0 addon enable heat" in doctor() and stack.show()
+    lab.controller.run("addon", "enable", "heat")
+    assert process(lab) != before and stack.show() and "nova0 addon enable heat" not in doctor()
+    assert [one.name for one in (state / "addons").iterdir()] == ["heat"]
     stack.delete()
 
 
@@ -156,11 +278,7 @@ def test_a_yaml_document_past_the_limits_is_refused(lab, text):
 
 
 def test_an_application_credential_is_refused_by_name(lab):
-    tenant = lab.tenant()
-    path, key = f"{IDENTITY}/users/{tenant.user_id}/application_credentials", "application_credential"
-    made = tenant.call("POST", path, {key: {"name": "tool"}})[key]
-    auth = {"identity": {"methods": [key], key: {"id": made["id"], "secret": made["secret"]}}}
-    tenant.token = tenant.request("POST", f"{IDENTITY}/auth/tokens", {"auth": auth}).headers["X-Subject-Token"]
+    tenant = with_credential(lab.tenant())
     assert tenant.call("GET", f"{root(tenant)}/stacks") == {"stacks": []}
     assert "An application credential cannot" in str(refusal(Stack, tenant, SMALL))
 
@@ -247,5 +365,5 @@ def test_the_pins_include_the_dependencies_for_each_python(tmp_path, python):
 
     heat.install(tmp_path)
     installed = distributions(path=list(map(str, installation.directory(tmp_path).glob("lib/*/site-packages"))))
-    pinned = names(line for line in installation.REQUIREMENTS.read_text().splitlines() if not line.startswith("#"))
+    pinned = names(re.findall(r"^\w[^\\\n]*", installation.REQUIREMENTS.read_text(), re.MULTILINE))
     assert names(line for one in installed for line in one.requires or []) - pinned == {"os-ken"}

@@ -23,9 +23,9 @@ def listed(admin: Cloud) -> list[dict[str, Any]]:
 
 def install(args: argparse.Namespace) -> None:
     state_path = _state_path(args)
-    if installation.obstacle(state_path):
-        say(f"installing Heat {installation.VERSION} in {installation.directory(state_path)}")
     try:
+        if installation.needs_download(state_path):
+            say(f"installing Heat {installation.VERSION} in {installation.directory(state_path)}")
         installation.install(state_path)
     except OSError as error:
         raise Failure(str(error)) from None

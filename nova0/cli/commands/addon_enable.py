@@ -1,6 +1,7 @@
 """Install an add-on on this controller, and start it.
 
-The only add-on is heat, OpenStack's orchestration service. pip downloads it into the state directory.
+The only add-on is heat, OpenStack's orchestration service. pip downloads it into the state directory. If the
+installation is outdated, the command replaces it and restarts Heat, which fails the stack operations in progress.
 
 Example:
     $ sudo nova0 addon enable heat

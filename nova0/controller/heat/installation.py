@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import shutil
 import subprocess
 import sys
@@ -26,50 +27,106 @@ def directory(state_dir: Path) -> Path:
 
 
 def obstacle(state_dir: Path) -> str:
-    """Return why this machine cannot run Heat, or an empty text."""
-    if not (directory(state_dir) / _MARK).exists():
+    """Return why this machine cannot run Heat, or an empty text. An outdated installation can still run."""
+    if _digest_in(directory(state_dir)) is None and not has_replacement(state_dir):
         return f"Heat {VERSION} is not installed for the controller's Python: run `nova0 addon enable heat` there"
     return _missing_sandbox()
 
 
+def is_outdated(state_dir: Path) -> bool:
+    """Return whether the installation in use was made from other requirements."""
+    return _digest_in(directory(state_dir)) not in (None, _required_digest())
+
+
+def needs_download(state_dir: Path) -> bool:
+    newest = _replacement(state_dir) if has_replacement(state_dir) else directory(state_dir)
+    return _digest_in(newest) != _required_digest()
+
+
+def has_replacement(state_dir: Path) -> bool:
+    """Return whether a complete installation waits for the next start of Heat."""
+    return _digest_in(_replacement(state_dir)) is not None
+
+
 def install(state_dir: Path) -> None:
-    """Download and install Heat, unless it is installed. Raise OSError."""
+    """Download and install Heat, unless it is up to date. An installation that can run stays in use. Raise OSError."""
     if missing := _missing_sandbox():
         raise InstallationFailed(missing)
-    with _locked(state_dir) as target:
-        if (target / _MARK).exists():
-            return
-        try:
-            _run([sys.executable, "-I", "-m", "venv", "--clear", str(target)], install_hint("python3-venv"))
-            options = ["--no-deps", "--only-binary=:all:", "--no-input", "--disable-pip-version-check"]
-            _run(
-                [str(target / "bin/python"), "-I", "-m", "pip", "install", *options, "-r", str(REQUIREMENTS)],
-                "check the free disk space and pip's access to a package index",
-            )
-            _run(["sync", "--file-system", str(target)], "check the disk")
-        except BaseException:
-            shutil.rmtree(target, ignore_errors=True)
-            raise
-        atomic_file.write(target / _MARK, b"")
+    with _locked(state_dir):
+        if needs_download(state_dir):
+            _build(_replacement(state_dir))
+        if _digest_in(directory(state_dir)) is None:
+            _activate(state_dir)
+
+
+def activate_replacement(state_dir: Path) -> None:
+    """Put a waiting installation in place of the old one. Call it while Heat is not running. Raise OSError."""
+    if has_replacement(state_dir):
+        with _locked(state_dir):
+            _activate(state_dir)
 
 
 def remove(state_dir: Path) -> None:
     """Remove the environment and the log. Raise OSError."""
-    with _locked(state_dir) as target:
-        if target.exists():
-            (target / _MARK).unlink(missing_ok=True)
-            shutil.rmtree(target)
+    with _locked(state_dir):
+        _delete(_replacement(state_dir))
+        _delete(directory(state_dir))
     for path in state_dir.glob("log/heat.log*"):
         path.unlink()
 
 
+def _replacement(state_dir: Path) -> Path:
+    return state_dir / "addons/heat.new"
+
+
+def _required_digest() -> str:
+    lines = (line for line in REQUIREMENTS.read_bytes().splitlines() if not line.startswith(b"#"))
+    return hashlib.sha256(b"\n".join(lines)).hexdigest()
+
+
+def _digest_in(environment: Path) -> str | None:
+    """Return the digest of an installation's requirements, or None if it is incomplete or for other versions."""
+    try:
+        return (environment / _MARK).read_text(errors="replace")  # Release 0.3.0 wrote an empty file.
+    except FileNotFoundError:
+        return None
+
+
+def _build(target: Path) -> None:
+    try:
+        _delete(target)
+        _run([sys.executable, "-I", "-m", "venv", str(target)], install_hint("python3-venv"))
+        options = ["--no-deps", "--require-hashes", "--only-binary=:all:", "--no-input", "--disable-pip-version-check"]
+        _run(
+            [str(target / "bin/python"), "-I", "-m", "pip", "install", *options, "-r", str(REQUIREMENTS)],
+            "check the free disk space and pip's access to a package index",
+        )
+        _run(["sync", "--file-system", str(target)], "check the disk")
+    except BaseException:
+        shutil.rmtree(target, ignore_errors=True)
+        raise
+    atomic_file.write(target / _MARK, _required_digest().encode())
+
+
+def _activate(state_dir: Path) -> None:
+    """Rename the new environment. The sandbox uses none of its scripts, which contain the former path."""
+    _delete(directory(state_dir))
+    _replacement(state_dir).rename(directory(state_dir))
+
+
+def _delete(environment: Path) -> None:
+    if environment.exists():
+        (environment / _MARK).unlink(missing_ok=True)
+        shutil.rmtree(environment)
+
+
 @contextmanager
-def _locked(state_dir: Path) -> Iterator[Path]:
+def _locked(state_dir: Path) -> Iterator[None]:
     (state_dir / "run").mkdir(0o700, exist_ok=True)
     with atomic_file.locked(state_dir / "run/heat.install") as is_held:
         if not is_held:
             raise InstallationFailed("another command is installing or removing Heat: wait for it, and try again")
-        yield directory(state_dir)
+        yield
 
 
 def _missing_sandbox() -> str:
@@ -79,5 +136,6 @@ def _missing_sandbox() -> str:
 def _run(command: list[str], remedy: str) -> None:
     done = subprocess.run(command, capture_output=True, errors="replace", umask=0o022, check=False)
     if done.returncode:
-        cause = (done.stderr.strip() or done.stdout.strip()).rpartition("\n")[2]
+        lines = (done.stderr.strip() or done.stdout.strip()).split("\n")
+        cause = next((line for line in reversed(lines) if line.startswith("ERROR")), lines[-1])
         raise InstallationFailed(f"Heat could not be installed ({cause}): {remedy}, and try again")

@@ -43,7 +43,10 @@ def get(caller: Caller) -> Status:
 
 @service_call("compute PUT /addons/heat", needs="admin", resource="addon")
 def enable(caller: Caller) -> None:
-    """Let the controller start Heat, which must be installed on it. A Heat that has failed starts again at once."""
+    """Let the controller start Heat, which must be installed on it.
+
+    Heat starts again at once if it has failed, or if a new installation is waiting.
+    """
     services = caller.services
     if services.testing:
         raise Conflict("An ephemeral cloud cannot run Heat. Use `nova0 up --fake`.")
@@ -52,6 +55,7 @@ def enable(caller: Caller) -> None:
     if obstacle := installation.obstacle(services.state_dir):
         raise Conflict(f"{obstacle}.")
     secret = Vault(services.state_dir).sealed(secrets.token_urlsafe(24))
+    has_replacement = installation.has_replacement(services.state_dir)
 
     def write() -> None:
         if CatalogServiceRow.where("type = 'orchestration'"):
@@ -60,6 +64,8 @@ def enable(caller: Caller) -> None:
             accounts.ensure(None)
             HeatRow.create(secret=secret)
         HeatRow.change({"status": "failed"}, status="starting")
+        if has_replacement:
+            HeatRow.change({"status": "running"}, status="starting")
         notify(Topic.ADDONS)
 
     caller.store.write(write)
@@ -97,10 +103,13 @@ def purge(caller: Caller, stack_id: str) -> None:
 
 
 def issues(services: Services) -> list[Issue]:
-    error, used = services.store.read(lambda: (current().error, BlockRow.select().count() / MAX_BLOCKS))
+    heat, used = services.store.read(lambda: (current(), BlockRow.select().count() / MAX_BLOCKS))
     found = []
-    if error:
-        found.append(Issue("controller", f"Heat is not running: {error}", "see docs/how-to/heat.md"))
+    if heat.error:
+        found.append(Issue("controller", f"Heat is not running: {heat.error}", "see docs/how-to/heat.md"))
+    if heat.status != "disabled" and installation.is_outdated(services.state_dir):
+        remedy = "run `nova0 addon enable heat` while no stack is changing, because it restarts Heat"
+        found.append(Issue("controller", "Heat's packages were installed by another release of nova0", remedy))
     if used >= NEARLY_FULL:
         remedy = "delete stacks or software configs, or purge a project; a deleted stack frees its space after a day"
         found.append(Issue("controller", f"Heat's database is {used:.0%} full", remedy))

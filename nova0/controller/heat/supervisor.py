@@ -30,12 +30,17 @@ from nova0.controller.identity import passwords
 from nova0.controller.services import Services
 from nova0.log import make_folder
 from nova0.objects.fields import one_line
+from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
 START_TIMEOUT_S, REPORT_TIMEOUT_S = 900.0, 120.0
 MIN_PAUSE_S, MAX_PAUSE_S = 1.0, 60.0
 MAX_CONNECTIONS, MAX_LOG_BYTES, MAX_LINE_BYTES = 256, 10 << 20, 4096
 Serve = Callable[[socket.socket], None]
+
+
+class _RestartRequested(Exception):
+    """An administrator has enabled Heat again to use a new installation."""
 
 
 def reset_status() -> None:
@@ -51,6 +56,8 @@ def run(services: Services, serve: Serve, changed: Event) -> None:
         changed.clear()
         try:
             _run_once(services, serve, row)
+        except _RestartRequested:
+            continue
         except (Stopped, ApiError, OSError, StoreUnavailable, msgspec.DecodeError) as failure:
             error = one_line(str(failure))
         except Exception:
@@ -73,6 +80,7 @@ def _run_once(services: Services, serve: Serve, row: HeatRow) -> NoReturn:
     if obstacle := installation.obstacle(state_dir):
         raise Stopped(obstacle)
     _record(services, row, status="starting")
+    offload(installation.activate_replacement, state_dir)
     settings = sandbox.settings(services, password, checkpoints.decrypted(services, row.secret))
     hashed = passwords.hash_password(password)
     services.store.write(lambda: accounts.ensure(hashed) if HeatRow.one("id", row.id) else None)
@@ -116,10 +124,12 @@ def _exchange(services: Services, row: HeatRow, channel: socket.socket, settings
     with channel.makefile("rb") as reports:
         while (line := reports.readline(checkpoints.MAX_REPORT_BYTES)).endswith(b"\n"):
             report = msgspec.json.decode(line, type=Report)
-            if not services.store.read(partial(HeatRow.one, "id", row.id)):
+            if not (stored := services.store.read(partial(HeatRow.one, "id", row.id))):
                 return
             if report.checkpoint:
                 checkpoints.save(services, row.id, report.checkpoint)
+            if is_running and stored.status == "starting":
+                raise _RestartRequested
             if report.is_ready and not is_running:
                 is_running = True
                 _record(services, row, status="running", error="")
