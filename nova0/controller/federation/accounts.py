@@ -89,7 +89,7 @@ def suspend_all(provider_id: str, reason: str) -> None:
 
 def apply_time_limits(provider: ProviderRow) -> None:
     """Compute again when the access of an OIDC provider's users ends, after a change of its limits."""
-    end = AccountRow.as_of + provider.authorization_ttl_s
+    end: Any = AccountRow.as_of + provider.authorization_ttl_s
     if provider.max_session_age:
         session_end = AccountRow.signed_in_at + provider.max_session_age
         end = Case(None, [(session_end < end, session_end)], end)
