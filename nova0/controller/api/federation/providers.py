@@ -16,11 +16,17 @@ from nova0.controller.formats import validation as v
 from nova0.controller.identity import class_list
 
 PROVIDER = "/NOVA0-SSO/providers/<provider_id>"
-_UPDATE = v.wrapped(
-    "provider", PROVIDER_FIELDS | {"check_interval": {"type": "integer", "minimum": 10, "maximum": 86400}}
-)
+_DURATIONS = {
+    "check_interval": {"type": "integer", "minimum": 10, "maximum": 86400},
+    "max_session_age": {"type": ["integer", "null"], "minimum": 60, "maximum": 2**31 - 1},
+}
+_UPDATE = v.wrapped("provider", PROVIDER_FIELDS | _DURATIONS)
 _SOURCE = {"provider": v.NAME, "group": v.TITLE}
 _RULE = v.wrapped("rule", _SOURCE | {"project_id": v.NAME, "role": v.NAME}, ["group", "project_id"])
+_ADMIN_WARNING = (
+    "the role admin on any project makes each member of the group an administrator of the whole cloud; "
+    "the role manager is limited to the project"
+)
 _LIMIT = {"type": "integer", "minimum": -1, "maximum": 2**31 - 1}
 _CLASS_FIELDS = {
     "role": {"enum": list(class_list.ROLES)},
@@ -50,6 +56,7 @@ def view(request: Request, row: ProviderRow) -> dict[str, Any]:
     names = ("id", "kind", "domain_id", "enabled", "description", "issuer", "settings", "check_interval", "error")
     times = {
         "authorization_ttl": row.authorization_ttl_s // 60,
+        "max_session_age": row.max_session_age,
         "checked_at": row.checked_at and expiry.written(row.checked_at),
     }
     return {name: getattr(row, name) for name in names} | times | request.store.read(counts)
@@ -92,10 +99,12 @@ def list_rules(request: Request) -> dict[str, Any]:
     return {"rules": rules.visible(request)}
 
 
-@route("POST", "/NOVA0-SSO/rules", needs="admin", success=201, body=_RULE, returns={"rule": dict})
+@route("POST", "/NOVA0-SSO/rules", needs="admin", success=201, body=_RULE, returns={"rule": dict, "warnings": [str]})
 def create_rule(request: Request) -> dict[str, Any]:
     """Give a group a role on a project. To delete the rule, revoke the group's role."""
-    return {"rule": rules.create(request, **request.body["rule"])}
+    rule = rules.create(request, **request.body["rule"])
+    is_admin = request.store.read(lambda: rules.grants_admin(rule["role_id"]))
+    return {"rule": rule, "warnings": [_ADMIN_WARNING] if is_admin else []}
 
 
 @route("GET", "/NOVA0-SSO/classes", returns={"classes": list})
