@@ -42,6 +42,9 @@ def mount(container: Container, attachment_id: str, setup: dict[str, Any]) -> No
     os.setsid()
     init, daemon = os.pidfd_open(container.pid), _export(volume)
     try:
+        # The last process of a namespace unmounts its file systems as it exits. If that were the daemon, it would wait
+        # forever for a flush that only it can answer.
+        mounts.unshare(mounts.NEW_MOUNTS)
         _check(volume["read_only"], setup)
         os.mkdir(MOUNTED)
         os.mkdir(MAPPED)
