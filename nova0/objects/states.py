@@ -126,6 +126,7 @@ class PowerState(IntEnum):
 
 
 GUEST_POWERED_OFF = "the guest powered off"  # A host reports this reason only when it has observed the event.
+START_PENDING = "the start has failed and will be retried"  # A host begins its reason with this text.
 _STATUS = {
     VmState.BUILDING: "BUILD",
     VmState.ACTIVE: "ACTIVE",

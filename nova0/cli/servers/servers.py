@@ -103,7 +103,8 @@ def reason(cloud: Cloud, server: dict[str, Any]) -> str:
         return cloud.qualify_hints(str((server.get("fault") or {}).get("message") or ""))
     if has_no_guest(server):
         return "the guest is missing from its host: `nova0 store accept --dry-run` on the controller searches all hosts"
-    if server["status"] not in ("PAUSED", "SHUTOFF") or server.get("OS-EXT-STS:task_state"):
+    is_off = server["status"] == "ACTIVE" and server.get("OS-EXT-STS:power_state") in (4, 6)  # Its start is pending.
+    if not (is_off or server["status"] in ("PAUSED", "SHUTOFF")) or server.get("OS-EXT-STS:task_state"):
         return ""
     try:
         actions = cloud.get("compute", f"/servers/{server['id']}/os-instance-actions")["instanceActions"]

@@ -50,11 +50,11 @@ def grant(store: Store, host: str, uuid: str, generation: int) -> int:
         if "evacuate" in under_way and DATABASE.rows(_EVACUATING, (uuid,)):
             raise StartRefused(f"{host}: server {uuid} is being evacuated")
         if "swap_volume" in under_way and holds.is_mirrored(uuid):
-            raise StartRefused(f"{host}: a volume of server {uuid} is being swapped")
+            raise StartRefused(f"{host}: a volume of server {uuid} is being swapped", busy=True)
         wanted = any(getattr(kinds.known().get(kind), "starts_guest", False) for kind in under_way)
         # A host that was rebooted may start again what should be running, where it is set to.
         if not wanted and not (row.vm_state in _MAY_RUN and row.task_state is None):
-            raise StartRefused(f"{host}: no start was requested for server {uuid}")
+            raise StartRefused(f"{host}: no start was requested for server {uuid}", busy=row.vm_state in _MAY_RUN)
         until = now() + LEASE_MS / 1000
         if ahead is not None:
             StartPermissionRow.change({"instance_uuid": uuid, "host": host}, until=until)

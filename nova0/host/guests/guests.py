@@ -37,7 +37,7 @@ from nova0.objects.fields import one_line
 from nova0.objects.host import GuestInfo, HeldGuest, Trouble
 from nova0.objects.instance import Instance, storage_of
 from nova0.objects.network.topology import Port
-from nova0.objects.states import GUEST_POWERED_OFF, PowerState
+from nova0.objects.states import GUEST_POWERED_OFF, START_PENDING, PowerState
 from nova0.rpcapi.conductor import ConductorAPI
 from nova0.system.threads import let_others
 
@@ -159,7 +159,9 @@ class Guests:
         by_person = bool(record and record.by_person and (state == PowerState.RUNNING if record.run else state in OFF))
         if by_person and not reason:
             reason = f"{'stopped' if state in OFF else 'started'} locally by an operator"
-        if reason:
+        if state in OFF and record and record.start_error:
+            reason = one_line(f"{START_PENDING}: {record.start_error}")[:MOST_REASON]
+        elif reason:
             reason = one_line(f"{self.host}: {reason}")[:MOST_REASON]
         elif state in OFF and uuid in self.powered_off and record and record.run:
             reason = GUEST_POWERED_OFF
@@ -209,6 +211,15 @@ class Guests:
                     remedy=remedy,
                 )
             )
+        found += [
+            Trouble(
+                what=one_line(f"server {record.instance.name}: {START_PENDING}: {record.start_error}"),
+                remedy="fix the cause, and the host starts the server within a minute; or stop the server",
+                server=record.uuid,
+            )
+            for record in self.records.all()
+            if record.start_error
+        ]
         return found + self.shared.troubles() + self.networks.troubles()
 
     def for_people(self) -> list[HeldGuest]:

@@ -48,6 +48,7 @@ class Record(msgspec.Struct, kw_only=True, gc=False):
     leased: bool = False  # was started with the controller's permission
     run: bool = False  # was last asked to run, for resuming after the machine's own restart
     by_person: bool = False  # asked by a person at this machine, and the controller has not decided since
+    start_error: str = ""  # The guest is to be resumed, and the last attempt failed for this reason.
     arrived_paused: bool = False  # The guest has not run since a live migration brought it here.
     started_at: float | None = None  # seconds since the epoch, for show
     bases: dict[str, str] = {}  # disk -> the image under it, for disks that are here though `instance` names another
@@ -153,10 +154,19 @@ class Records:
         return self._tombstones.get(uuid, 0)
 
     def keep(self, record: Record) -> None:
-        """On disk when this returns."""
+        """On disk when this returns. A guest that is no longer to run loses its pending start."""
+        if not record.run:
+            record.start_error = ""
         body = msgspec.json.encode(record)
         self._effect(record.uuid, atomic_file.write, self._path(record.uuid), body)
         self._records[record.uuid] = record
+
+    def set_start_error(self, record: Record, error: str) -> None:
+        """Mark a start as pending, or end that with an empty `error`. On a full disk, only memory is updated."""
+        if record.start_error != error:
+            record.start_error = error
+            with contextlib.suppress(DriverError):
+                self.keep(record)
 
     def drop(self, uuid: str) -> None:
         """Forget the record; the tombstone stays."""

@@ -24,8 +24,9 @@ from nova0.host.operations import by_person
 from nova0.host.operations.delete import remove, remove_unassigned
 from nova0.host.operations.start import start
 from nova0.host.operations.start_order import in_start_order
-from nova0.mesh.errors import StoreMismatch, Unreachable
+from nova0.mesh.errors import MeshError, StoreMismatch, Unreachable
 from nova0.objects.errors import ControllerUnavailable, NetworkError, StartRefused
+from nova0.objects.fields import one_line
 from nova0.objects.host import GuestInfo
 from nova0.objects.instance import Instance
 from nova0.objects.network.topology import without_rules
@@ -34,6 +35,7 @@ from nova0.system.threads import let_others
 
 LOG = logging.getLogger(__name__)
 RETRY_S = (0.5, 10.0)  # first and longest pause while the controller does not answer
+START_RETRY_S = (2.0, 30.0)  # The pause between two attempts at a pending start doubles within these limits.
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 declare(
@@ -71,8 +73,9 @@ class Adoption:
 
     def _keep(self) -> None:
         pause_s: float | None = None  # until asked
+        start_pause_s = 0.0
         while True:
-            asked = self._asked.wait(pause_s)
+            asked = self._asked.wait(pause_s or start_pause_s or None)
             self._asked.clear()
             try:
                 self._report()
@@ -82,6 +85,8 @@ class Adoption:
                 self.resumes = False
                 self.adopted.set()
                 pause_s = None
+                is_pending = any(record.start_error for record in self._guests.records.all())
+                start_pause_s = min(2 * start_pause_s or START_RETRY_S[0], START_RETRY_S[1]) if is_pending else 0.0
             except Exception as error:  # noqa: BLE001 - told, and tried again until the controller answers
                 first = pause_s is None
                 pause_s = RETRY_S[0] if asked or pause_s is None else min(2 * pause_s, RETRY_S[1])
@@ -112,12 +117,10 @@ def adopt(guests: Guests, resume: bool = False) -> None:
         placed.add(instance.uuid)
         _alone(guests, instance.uuid, "adopt", partial(_take_up, guests, instance))
     cut = set(guests.lease.cut)
-    for record in in_start_order([one for one in guests.records.all() if one.run and (resume or one.uuid in cut)]):
-        if record.run and guests.records.deleted_at_generation(record.uuid) < record.generation:
-            again = partial(_start_again, guests, record)
-            if record.by_person and record.uuid in placed and not is_evacuated_automatically(record.instance):
-                again = partial(by_person.start, guests, record.uuid, None)  # the store may not know that it is to run
-            _alone(guests, record.uuid, "resume", again)
+    due = [one for one in guests.records.all() if one.run and (resume or one.uuid in cut or one.start_error)]
+    for record in in_start_order(due):
+        if not (record.start_error and guests.locks.held(record.uuid)):  # A retry does not wait for an operation.
+            _alone(guests, record.uuid, "resume", partial(_resume, guests, record.uuid, record.uuid in placed))
     guests.lease.cut -= cut
     reconcile(guests)
     try:
@@ -128,6 +131,42 @@ def adopt(guests: Guests, resume: bool = False) -> None:
     missing: set[str] = set()  # networks that could not be carried: asked for once, not once a guest
     for record in guests.records.all():
         _alone(guests, record.uuid, "plug", partial(_plug_again, guests, record, missing))
+
+
+def _resume(guests: Guests, uuid: str, is_placed: bool) -> None:
+    """Start a guest that was running. After a failure, the start stays pending unless the server is to remain off."""
+    with guests.locks.hold(uuid):
+        record = guests.records.get(uuid)
+        if record is None or not record.run or guests.records.deleted_at_generation(uuid) >= record.generation:
+            return
+        is_local_wish = record.by_person and is_placed and not is_evacuated_automatically(record.instance)
+        reason = ""
+        try:
+            if is_local_wish:  # The database may not know that the guest is to run.
+                by_person.start(guests, uuid, None)
+            else:
+                _start_again(guests, record)
+        except Exception as error:
+            if isinstance(error, StartRefused) and error.data.get("unanswered"):
+                raise
+            reason = one_line(str(error)) or type(error).__name__
+            if reason != record.start_error:
+                LOG.warning("%s: instance %s: resume: %s", guests.host, uuid, reason)
+            if not (is_local_wish or (is_placed and _is_to_run(guests, record))):
+                reason = ""
+        if record := guests.records.get(uuid):
+            guests.records.set_start_error(record, reason)
+
+
+def _is_to_run(guests: Guests, record: Record) -> bool:
+    """Return False if the controller refuses a start for good, for example because the guest had powered itself off."""
+    try:
+        guests.conductor().may_start(record.uuid, record.generation)
+    except StartRefused as error:
+        return bool(error.data.get("busy"))
+    except MeshError as error:  # The next attempt asks again.
+        LOG.debug("%s: instance %s: no answer about its start: %s", guests.host, record.uuid, error)
+    return True
 
 
 def _start_again(guests: Guests, record: Record) -> GuestInfo:

@@ -51,6 +51,7 @@ def start(guests: Guests, uuid: str, action: Action | None = "start") -> GuestIn
             ) from error
         _wish(guests, record, action, run=True)
         guests.driver.start(uuid)
+        guests.records.set_start_error(record, "")
         return guests.info(uuid)
 
 

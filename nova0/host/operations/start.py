@@ -82,6 +82,7 @@ def start_with_permission(guests: Guests, uuid: str, generation: int, found: Fou
     elif not instant.start(guests, record.instance, generation):  # The attempt may have used up the lease.
         start_with_permission(guests, uuid, generation, guests.driver.find(uuid))
     crash_point("host.start.started")
+    guests.records.set_start_error(record, "")
     guests.volumes.local.open(record)
 
 

@@ -29,7 +29,7 @@ from nova0.controller.servers.server_actions import system_context
 from nova0.objects.fields import STRIDE
 from nova0.objects.host import GuestInfo, HostState, LocalAction, UnassignedGuest
 from nova0.objects.instance import disk_on
-from nova0.objects.states import AT_ITS_HOST, GUEST_POWERED_OFF, PowerState, TaskState, VmState
+from nova0.objects.states import AT_ITS_HOST, GUEST_POWERED_OFF, START_PENDING, PowerState, TaskState, VmState
 
 log = logging.getLogger(__name__)
 
@@ -210,7 +210,10 @@ def power_reported(row: InstanceRow, power_state: int, reason: str = "", by_pers
     if row.power_state != power_state:
         InstanceRow.update(power_state=power_state).where(InstanceRow.uuid == row.uuid).execute()
     gone = power_state in (PowerState.SHUTDOWN, PowerState.CRASHED)
-    if row.vm_state in (VmState.ACTIVE, VmState.PAUSED, VmState.SUSPENDED) and gone:
+    if row.vm_state == VmState.ACTIVE and reason.startswith(START_PENDING):  # Its host still needs permission to start.
+        if row.power_state != power_state:
+            _happened("start", row, reason)
+    elif row.vm_state in (VmState.ACTIVE, VmState.PAUSED, VmState.SUSPENDED) and gone:
         _log(logging.INFO, "server %s stopped on %s: %s", row.uuid, row.host, reason or "no reason was reported")
         InstanceRow.update(vm_state=VmState.STOPPED, updated_at=now()).where(InstanceRow.uuid == row.uuid).execute()
         if not by_person:  # else its host's journal has it
