@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from nova0.host.virt.driver import GuestDisks
 from nova0.host.virt.driver_loader import load_driver
 from nova0.host.virt.supervised import machine
+from nova0.host.virt.supervised.shutdown import shut_down_all
 from nova0.objects.errors import DriverError, ImageUnusable, NotSupported
 from nova0.objects.flavor import Flavor
 from nova0.objects.states import ConsoleKind, PowerState
@@ -68,6 +69,13 @@ class Supervised(DriverContract):
         driver.shut_down(uuid)
         assert events.get(timeout=60).kind == "stopped"
         assert self.state(driver, uuid) == PowerState.SHUTDOWN
+
+    def test_a_shutdown_of_the_machine_lets_a_paused_guest_shut_down_too(self, driver, tmp_path):
+        uuids, events = [self.booted(driver, tmp_path, self.instance(number)).uuid for number in (1, 2)], []
+        driver.pause(uuids[1])
+        driver.on_event = events.append
+        shut_down_all(driver, 120)
+        assert {one.uuid for one in events if one.kind == "stopped" and one.by_guest} == set(uuids)
 
     def test_a_guest_outlives_the_agent_and_dies_with_its_monitor(self, driver, tmp_path):
         uuid, events = self.booted(driver, tmp_path).uuid, Queue()

@@ -8,7 +8,7 @@ from pathlib import Path
 from nova0.cli.cloud import clouds, ssh_key
 from nova0.cli.cluster import held_guests
 from nova0.cli.failure import Failure
-from nova0.cli.machine import mesh_door, outside, processes, settings, state, unit
+from nova0.cli.machine import mesh_door, outside, processes, settings, shutdown, state, unit
 from nova0.cli.machine import role as roles
 from nova0.cli.machine.person import caller
 from nova0.mesh.errors import MeshError
@@ -55,6 +55,7 @@ def remove_guests_and_networks(state_path: Path, *, volumes: bool) -> list[str]:
 
     try:
         removed = host_process.remove_everything() + removal.stop_daemons(state_path)
+        shutdown.unregister(state_path)
         return removed + (removal.remove_volumes(state_path) if volumes else [])
     except (DriverError, NetworkError, VolumeError) as error:
         raise Failure(

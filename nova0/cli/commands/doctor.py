@@ -131,6 +131,7 @@ def _of_this_machine(args: argparse.Namespace) -> list[Any]:
         reports,
         room,
         services,
+        shutdown,
         store,
         tunnels,
     )
@@ -174,6 +175,7 @@ def _of_this_machine(args: argparse.Namespace) -> list[Any]:
         proxies,
         membership,
         guests,
+        shutdown,
         store,
         data_files,
         missing_resources,

@@ -12,7 +12,7 @@ from typing import Any
 
 from nova0 import log
 from nova0.cli.failure import Failure
-from nova0.cli.machine import processes
+from nova0.cli.machine import processes, shutdown
 from nova0.cli.machine.role import Role
 from nova0.config import CONF
 
@@ -43,6 +43,9 @@ class Running:
 def start(role: Role, state_path: Path, *, daemon: bool) -> subprocess.Popen[bytes]:
     """Start the supervisor: detached with its words in log/up.log, or tied to this process."""
     processes.forget_ended(state_path)
+    has_guests = shutdown.is_supported() and "host" in role.runs and not role.is_simulated()
+    if has_guests and (warning := shutdown.register(state_path)):
+        print(f"nova0: {warning}", file=sys.stderr)
     command = [sys.executable, "-P", "-m", "nova0.cli.machine.supervise", "daemon" if daemon else "tied"]
     command += _processes(role)
     environment = role.for_children(state_path)

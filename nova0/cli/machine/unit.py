@@ -14,10 +14,11 @@ PATH = Path("/etc/systemd/system/nova0.service")
 # again after its reboot.
 _ORDER = """\
 Wants=network-online.target virt-guest-shutdown.target
-After=network-online.target libvirtd.service libvirt-guests.service virt-guest-shutdown.target"""
-_EARLIER = """\
-Wants=network-online.target
-After=network-online.target libvirtd.service"""  # in units that are there
+After=network-online.target remote-fs.target libvirtd.service libvirt-guests.service virt-guest-shutdown.target"""
+_EARLIER = (  # Earlier releases wrote these.
+    _ORDER.replace(" remote-fs.target", ""),
+    "Wants=network-online.target\nAfter=network-online.target libvirtd.service",
+)
 
 
 def text(program: str = "/usr/local/bin/nova0", order: str = _ORDER) -> str:
@@ -53,7 +54,7 @@ def is_ours() -> bool:
         return False
     started = [line.removeprefix("ExecStart=") for line in there.splitlines() if line.startswith("ExecStart=")]
     program = started[0].removesuffix(" up") if len(started) == 1 else ""
-    return there in (text(program), text(program, _EARLIER))
+    return any(there == text(program, order) for order in (_ORDER, *_EARLIER))
 
 
 def enable(program: str) -> None:
