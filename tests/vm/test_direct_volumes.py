@@ -13,10 +13,13 @@ import pytest
 
 from nova0.host.disk import ownership
 from nova0.host.virt.libvirt.library import execute_qmp
+from nova0.host.volumes import connectors
+from nova0.host.volumes.storage_daemon import StorageDaemon, running
 from tests.descriptors import open_files
 from tests.operations import checker
 from tests.operations.cases import LIVE
 from tests.operations.client import HOST
+from tests.operations.test_shared_storage import troubles
 from tests.vm import writer as writers
 from tests.vm.hosts import run
 from tests.vm.test_operations import real  # noqa: F401 - This is a fixture.
@@ -39,6 +42,12 @@ def cloud(real):  # noqa: F811
     real.data = real.new_volume(name="data")
     real.server = with_volume(real, real.data)
     return real
+
+
+@pytest.fixture(autouse=True)
+def ends_without_health_issues(cloud):
+    yield
+    wait_until(lambda: not troubles(cloud), lambda: troubles(cloud), interval_s=0.5)
 
 
 @pytest.fixture
@@ -198,6 +207,20 @@ def test_a_disk_on_another_bus_is_switched_and_keeps_its_limits(cloud, bus, tmp_
     assert len(cloud.request("GET", f"/v2.1/servers/{server}/diagnostics").json()["disk_details"]) == 2
     cloud.do(server, "suspend")
     cloud.do(server, "forceDelete")
+
+
+def test_the_relay_of_a_stopped_server_connects_again_and_raises_no_health_issue(cloud):
+    wait_for_holder(cloud, GUEST)
+    [monitor] = cloud.host_dirs["lab2"].glob(f"{connectors.FOLDER}/*.qmp")
+    cloud.do(cloud.server, "os-stop")
+    relay = StorageDaemon(monitor, running())
+    try:
+        wait_until(relay.probe_peers, "the relay still stands by", interval_s=0.5)
+    finally:
+        relay.let_go()
+    assert not troubles(cloud)
+    cloud.do(cloud.server, "os-start")
+    wait_for_holder(cloud, GUEST)
 
 
 def test_the_volume_is_closed_by_a_detach_and_opened_again_after_a_start(cloud):

@@ -61,7 +61,7 @@ class Upkeep:
         return found + self._unreachable_volumes()
 
     def _unreachable_volumes(self) -> list[Trouble]:
-        """Return a health issue for each attached volume whose host is unreachable."""
+        """Return a health issue for each volume of a running or paused guest whose host is unreachable."""
         attachments = self._guests.volumes.connectors.unreachable
         return [
             Trouble(
@@ -71,8 +71,15 @@ class Upkeep:
             )
             for record in (self._guests.records.all() if attachments else ())
             for volume in record.instance.volumes
-            if volume.attachment_id in attachments
+            if volume.attachment_id in attachments and self._may_use_disks(record)
         ]
+
+    def _may_use_disks(self, record: Record) -> bool:
+        try:
+            found = self._guests.driver.find(record.uuid)
+        except DriverError:
+            return record.run
+        return found is not None and found.power_state in (PowerState.RUNNING, PowerState.PAUSED)
 
     def _about(self, uuid: str, what: str) -> str:
         record = self._guests.records.get(uuid)

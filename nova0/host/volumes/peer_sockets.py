@@ -26,8 +26,12 @@ _PIDFD_GETFD = 438  # The system call has this number on every architecture.
 _ESTABLISHED = 1
 _FAMILIES = (socket.AF_INET, socket.AF_INET6, socket.AF_UNIX)
 _TCP_INFO = struct.Struct("=BxBB52xI")  # tcpi_state, tcpi_retransmits, tcpi_probes and tcpi_last_ack_recv (in ms)
-# An NBD session that needs no answers: fixed newstyle flags, NBD_OPT_EXPORT_NAME "", and NBD_CMD_READ of 512 bytes.
-_NBD_READ = struct.pack(">I8sII", 1, b"IHAVEOPT", 1, 0) + struct.pack(">IHHQQI", 0x25609513, 0, 0, 0, 0, 512)
+_NBD_READ = (  # This NBD session needs no answers. A relay accepts no other handshake.
+    struct.pack(">I", 1)  # NBD_FLAG_C_FIXED_NEWSTYLE
+    + struct.pack(">8sII", b"IHAVEOPT", 8, 0)  # NBD_OPT_STRUCTURED_REPLY
+    + struct.pack(">8sIIIH", b"IHAVEOPT", 7, 6, 0, 0)  # NBD_OPT_GO for the export ""
+    + struct.pack(">IHHQQI", 0x25609513, 0, 0, 0, 0, 512)  # NBD_CMD_READ
+)
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -63,7 +67,7 @@ def check(pid: int, pidfd: int) -> bool:
 def request_read(path: Path) -> _socket.socket:
     """Send one read to a connector's NBD socket without waiting, and return the client socket for the caller to close.
 
-    QEMU reconnects only when it has a request, so an idle connector would otherwise stay disconnected."""
+    QEMU and a relay that stands by reconnect only for a request, so they would otherwise stay disconnected."""
     client = _socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
     with contextlib.suppress(OSError):  # A connector that has ended is restarted elsewhere.
         client.connect(str(path))

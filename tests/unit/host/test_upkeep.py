@@ -7,10 +7,12 @@ from types import SimpleNamespace
 
 import pytest
 from gevent.pool import Pool
+from msgspec.structs import replace
 
 from nova0.host.compute import addresses, upkeep
 from nova0.objects.errors import DriverError
 from nova0.objects.network.topology import in_piece
+from nova0.objects.volume import AttachedVolume
 from tests.unit.host.lab import a_view, an_instance
 from tests.waiting import wait_until
 
@@ -120,3 +122,14 @@ def test_a_hypervisor_that_does_not_answer_is_told_with_what_the_host_said_befor
 
     monkeypatch.setattr(machine.driver, "host_state", silent)
     assert machine.resources.state().memory_mb == before.memory_mb
+
+
+def test_an_unreachable_volume_is_an_issue_only_while_its_guest_runs(lab, running):
+    machine, instance = running
+    machine.upkeep.close()
+    volume = AttachedVolume(attachment_id=instance.uuid, volume_id=instance.uuid, device="vdb")
+    machine.records.get(instance.uuid).instance = replace(instance, volumes=(volume,))
+    machine.connectors.unreachable.add(volume.attachment_id)
+    assert "is unreachable" in machine.upkeep.troubles()[0].what
+    machine.driver.cut_power(instance.uuid)
+    assert machine.upkeep.troubles() == []

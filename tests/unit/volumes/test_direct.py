@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 
 from nova0.host.virt.volumes import GuestMonitor
-from nova0.host.volumes import direct
+from nova0.host.volumes import direct, peer_sockets
 from nova0.objects.errors import DriverError, VolumeError
 from tests.unit.volumes.storage_lab import GIB, an_export, does, new_id
 from tests.waiting import wait_until
@@ -44,12 +44,14 @@ class Monitor(GuestMonitor):
 
 
 @pytest.fixture
-def hand_over(lab):
+def hand_over(lab, monkeypatch):
+    monkeypatch.setattr(peer_sockets, "PROBE_INTERVAL_S", 0.2)
     lab.volume, lab.local = lab.create(), an_export("store")
     lab.socket, connectors = lab.connect(*lab.export(lab.volume, lab.local)), lab.machines["store"].connectors
     state = direct.State(server=new_id(), attachment_id=lab.socket.name, export_name=lab.local.name)
     serving = connectors.machine.direct_disks.source_of(connectors.local_export(lab.socket.name))
-    return partial(serving.hand_over, state, stand_by=partial(connectors.stand_by, lab.socket.name))
+    yield partial(serving.hand_over, state, stand_by=partial(connectors.stand_by, lab.socket.name))
+    wait_until(lambda: not lab.machines["store"].upkeep.troubles(), lab.machines["store"].upkeep.troubles)
 
 
 @pytest.mark.parametrize("command", ["add-fd", "blockdev-add", "qom-set"])
@@ -92,3 +94,11 @@ def test_a_header_that_names_a_data_file_is_never_opened(lab):
     ):
         with pytest.raises(VolumeError, match="external data file"):
             use()
+
+
+def test_the_relay_connects_again_after_the_guest_has_closed_the_volume(lab, hand_over):
+    connectors, id = lab.machines["store"].connectors, lab.socket.name
+    hand_over(Monitor())
+    assert not connectors._daemons[id].probe_peers()
+    connectors.machine.direct_disks.release(id)
+    wait_until(lambda: connectors._daemons[id].probe_peers(), "the relay still stands by", timeout_s=30)
