@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from functools import partial
 
 import pytest
@@ -313,3 +314,21 @@ def test_a_call_that_copies_a_volume_has_no_30_minute_deadline(world, monkeypatc
     monkeypatch.setattr(bus, "stub", lambda *a, **k: deadlines.append(k.get("timeout_s") or 0) or stub(*a, **k))
     world.new_volume()
     assert max(deadlines) > 1800
+
+
+def test_a_running_host_forgets_the_volumes_that_were_deleted_long_ago(world):
+    old, recent, kept = (world.new_volume() for _ in range(3))
+    for id in (old, recent):
+        world.request("DELETE", f"/volume/v3/volumes/{id}")
+    world.wait_idle()
+
+    def files(id):
+        return list(world.controller_dir.glob(f"*/volume-records/{id}.json"))
+
+    for file in files(old) + files(kept):
+        os.utime(file, (0, 0))
+    hosts = [world.machines[name].volumes for name in world.host_dirs]
+    for volumes in hosts:
+        volumes.finish_deletes()
+    assert [len(files(id)) for id in (old, recent, kept)] == [0, 1, 1]
+    assert not any(volumes.records.get(old) for volumes in hosts)

@@ -13,7 +13,7 @@ from gevent.lock import RLock
 from nova0.objects.errors import VolumeError
 from nova0.objects.volume import Volume
 from nova0.system import atomic_file
-from nova0.system.threads import offload
+from nova0.system.threads import let_others, offload
 
 FOLDER = "volume-records"  # below state_path
 RESERVE = 256 * 1024  # bytes
@@ -64,12 +64,19 @@ class Records:
                 continue
             try:
                 record = msgspec.json.decode(path.read_bytes(), type=Record)
-                if record.state == "deleted" and time.time() - path.stat().st_mtime > TOMBSTONE_S:
-                    path.unlink()
-                else:
-                    self._known[record.volume.id] = record
+                self._known[record.volume.id] = record
             except (OSError, msgspec.DecodeError):
                 self.damaged[path.stem] = path
+        self.drop_old_tombstones()
+
+    def drop_old_tombstones(self) -> None:
+        """Forget the volumes that were deleted more than TOMBSTONE_S ago. A failure is left to the next call."""
+        for id in [id for id, record in self._known.items() if record.state == "deleted"]:
+            let_others()
+            with self.lock, contextlib.suppress(OSError):
+                is_deleted = (record := self._known.get(id)) is not None and record.state == "deleted"
+                if is_deleted and time.time() - (self._folder / f"{id}.json").stat().st_mtime > TOMBSTONE_S:
+                    self.forget(id)
 
     def all(self) -> list[Record]:
         return list(self._known.values())

@@ -159,6 +159,7 @@ class Volumes:
 
     def finish_deletes(self) -> None:
         """Those that were cut short; and of the other volumes, what work that was cut short has left."""
+        self.records.drop_old_tombstones()
         for record in self.records.all():
             if record.state == "deleting":
                 try:
