@@ -1,7 +1,11 @@
 """Snapshots belong to their server, and no other operation loses one without saying so. The disks are simulated."""
 
+import base64
+import json
+
 import pytest
 
+from nova0.controller.db.sql.connection import DATABASE
 from nova0.host.operations import snapshots
 from tests.operations.cases import LIVE
 from tests.operations.client import HOST
@@ -102,3 +106,47 @@ def test_a_guest_that_resumed_early_is_thawed(world):
         world.machines["lab1"].driver.unpause(server)
     world.wait_idle()
     assert world.outcome(asked)[0] == "failed" and not world.guests("lab1")[server]["frozen"]
+
+
+def settings(greeting):
+    return base64.b64encode(json.dumps({"env": {"GREETING": greeting}}).encode()).decode()
+
+
+@pytest.mark.parametrize("first", [settings("v1"), None], ids=["with user data", "without"])
+def test_a_restore_returns_the_user_data_and_keeps_what_identifies_the_server(world, first):
+    image = world.new_image(img_oci_config='{"Cmd": ["/app"]}')
+    server = world.boot(imageRef=image, **({"user_data": first} if first else {}))
+    done(world, world.take_snapshot(server))
+    name = world.show(server)["name"]
+    changes = {"name": "renamed", "hostname": "renamed", "description": "new", "metadata": {"owner": "kim"}}
+    world.do(server, "rebuild", {"imageRef": image, "user_data": settings("v2")} | changes)
+    assert world.record(server).user_data == settings("v2") and world.snapshots(server)["one"]["has_settings"]
+    done(world, world.restore_snapshot(server))
+    shown = world.show(server)
+    assert world.record(server).user_data == shown["OS-EXT-SRV-ATTR:user_data"] == first
+    assert {key: shown.get(key, shown["OS-EXT-SRV-ATTR:hostname"]) for key in changes} == changes
+    assert not world.sql("SELECT 1 FROM operation WHERE data LIKE ?", f"%{settings('v1')}%")
+    world.request("PUT", f"/v2.1/servers/{server}", {"server": {"name": name}})  # The checker finds it in the disk.
+
+
+def test_a_snapshot_of_an_earlier_release_keeps_the_current_user_data(world):
+    server = world.boot(user_data=settings("v1"))
+    done(world, world.take_snapshot(server))
+    [(id, contents)] = world.sql("SELECT id, contents FROM server_snapshot WHERE instance_uuid = ?", server)
+    earlier = json.dumps({key: value for key, value in json.loads(contents).items() if key != "settings"})
+    world.store.write(
+        lambda: DATABASE.execute_sql("UPDATE server_snapshot SET contents = ? WHERE id = ?", (earlier, id))
+    )
+    world.do(server, "rebuild", {"imageRef": world.image, "user_data": settings("v2")})
+    assert not world.snapshots(server)["one"]["has_settings"]
+    done(world, world.restore_snapshot(server))
+    assert world.record(server).user_data == settings("v2")
+
+
+def test_a_restore_ejects_the_installer_of_a_later_rebuild(world):
+    server = world.boot()
+    done(world, world.take_snapshot(server))
+    world.do(server, "rebuild", {"imageRef": world.iso})
+    assert world.record(server).medium
+    done(world, world.restore_snapshot(server))
+    assert world.record(server).medium is None

@@ -1,6 +1,7 @@
 """Return a server to one of its snapshots.
 
-The server keeps its ID, size, addresses, rules and all of its snapshots. A running server is restarted.
+The server keeps its ID, size, addresses, rules and all of its snapshots. Its image and its user data, which has the
+environment and the command of an OCI container, return to those of the snapshot. A running server is restarted.
 
 Example:
     $ nova0 snapshot restore web before-upgrade --yes
@@ -45,5 +46,10 @@ def run(args: argparse.Namespace) -> int:
     if not args.no_volumes and (omitted := snapshots.omitted_volumes(server, volumes)):
         outcome += (
             f"\nthe snapshot does not include {counted(len(omitted), 'attached volume')}, whose data is unchanged"
+        )
+    if not snapshot.get("has_settings"):
+        outcome += (
+            "\nthe snapshot is from an earlier release and lacks the user data, so the server keeps its current user "
+            "data, such as a container's environment and command"
         )
     return following.tell(cloud, args, server, outcome, snapshot=snapshot["name"])

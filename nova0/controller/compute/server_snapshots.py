@@ -39,6 +39,13 @@ declare(
 CREATING, AVAILABLE, LOST = "creating", "available", "lost"
 
 
+class Settings(msgspec.Struct, frozen=True, kw_only=True):
+    """Has the columns of a server that belong to the contents of its root disk."""
+
+    user_data: str | None
+    encrypted_password: str | None
+
+
 class Contents(msgspec.Struct, frozen=True, kw_only=True):
     """Describes the data of a snapshot, and the settings that this data needs in order to boot."""
 
@@ -47,6 +54,7 @@ class Contents(msgspec.Struct, frozen=True, kw_only=True):
     devices: GuestDevices = GuestDevices()
     disks: dict[str, str] = {}  # The host knows the snapshot of each device by this name.
     volumes: dict[str, str] = {}  # Each volume's ID has the ID of a volume snapshot.
+    settings: Settings | None = None  # The snapshots of release 0.3.0 have none.
 
 
 class ServerSnapshotRow(Table):
@@ -101,6 +109,7 @@ def create(server: InstanceRow, context: RequestContext, name: str, with_volumes
         devices=spec.devices,
         disks=spec.local_disks(id),
         volumes=volumes,
+        settings=Settings(user_data=server.user_data, encrypted_password=server.encrypted_password),
     )
     row: ServerSnapshotRow = ServerSnapshotRow.create(id=id, instance_uuid=server.uuid, name=name, contents=contents)
     return row

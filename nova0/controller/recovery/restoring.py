@@ -69,6 +69,7 @@ def begin_server(
         set_instance(
             uuid, **spec_columns(spec), generation=generation, vm_state=VmState.ERROR, task_state=TaskState.SPAWNING
         )
+        set_instance(uuid, user_data=saved.instance.user_data)
         if was_deleted:  # Otherwise the store has the current relations, and revoked access must not return.
             notes = relations.restore_group(row, saved.relations.group)
             notes += port_rows.rewrite(saved, floating_ip=not saved.relations.floating_ips)

@@ -3,6 +3,7 @@
 import pytest
 
 from nova0.cli.failure import Failure
+from nova0.cli.servers import snapshots
 from tests.unit.cli.test_everyday import admin as admin
 from tests.unit.cli.test_everyday import demo as demo
 from tests.unit.cli.test_everyday import nova0 as nova0
@@ -70,3 +71,11 @@ def test_options_that_would_have_no_effect_are_refused(nova0):
     assert "0 to 9999" in nova0("start-order web first", code=1)
     nova0("start-order web none")
     assert "start order" not in nova0("show web")
+
+
+def test_a_restore_says_when_the_snapshot_lacks_the_user_data(nova0, monkeypatch):
+    nova0("launch tiny web")
+    nova0("snapshot create web one")
+    assert "user data" not in nova0("snapshot restore web one --yes")
+    monkeypatch.setattr(snapshots, "find", lambda *words, find=snapshots.find: find(*words) | {"has_settings": False})
+    assert "keeps its current user data" in nova0("snapshot restore web one --yes")

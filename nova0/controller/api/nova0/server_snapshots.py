@@ -50,4 +50,5 @@ def _view(row: ServerSnapshotRow) -> dict[str, Any]:
         "status": row.status,
         "created_at": times.seconds_z(row.created_at),
         "volumes": list(row.contents.volumes),
+        "has_settings": row.contents.settings is not None,
     }

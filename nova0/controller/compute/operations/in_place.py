@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from nova0.controller.compute import cpu_layout, server_snapshots
 from nova0.controller.compute.operations.create_snapshot import VOLUME_POLL_INTERVAL_S
 from nova0.controller.compute.operations.replacement import Replacement, ReplacementState
+from nova0.controller.compute.server_snapshots import Settings
 from nova0.controller.conductor.kinds import on_a_host
 from nova0.controller.conductor.operation import Done, Failed, RetryAfter
 from nova0.controller.context import RequestContext
@@ -21,7 +22,7 @@ from nova0.controller.volume import work
 from nova0.controller.volume.servers import exports
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow, VolumeSnapshotRow
 from nova0.objects.devices import device_path
-from nova0.objects.instance import GuestSpec
+from nova0.objects.instance import Cdrom, GuestSpec
 from nova0.objects.states import VmState
 
 RESTORABLE = on_a_host(VmState.ACTIVE, VmState.STOPPED, VmState.PAUSED, VmState.ERROR)
@@ -38,14 +39,24 @@ class InPlaceRestore(Replacement[InPlaceStateT]):
     survives_reboot = True
 
     @staticmethod
-    def data_for(row: InstanceRow, earlier: GuestSpec | server_snapshots.Contents, **more: Any) -> dict[str, Any]:
-        """Return the operation's data, with the settings that a rebuild may have changed in the meantime."""
+    def data_for(
+        row: InstanceRow, earlier: GuestSpec | server_snapshots.Contents, settings: Settings | None, **more: Any
+    ) -> dict[str, Any]:
+        """Return the operation's data, with the settings that a rebuild may have changed in the meantime.
+
+        The settings that the disk needs in order to run are restored. Those by which users and other servers find or
+        access the server are kept: its names, description, metadata, access addresses and key pair."""
         spec = {"image": earlier.image, "root_volume": earlier.root_volume, "devices": earlier.devices, **more}
         restored = replace(row.spec, **spec)
         spec["root_device_name"] = device_path("vda", earlier.devices.disk_bus)
         if restored.origin != row.spec.origin:
             spec["cpu_layout"] = cpu_layout.requested(row.spec.flavor, restored.image_properties)
+            if (medium := row.spec.medium) and row.spec.image and medium.id == row.spec.image.id:
+                spec["cdrom"] = Cdrom()  # A rebuild has inserted this installer.
+        if settings and settings.user_data != row.user_data:
+            spec["user_data_changed"] = True
         return {
+            "secret": {"columns": msgspec.to_builtins(settings) or {}},
             "spec": msgspec.to_builtins(spec),
             "images": [part.id for part in restored.made_of],
             "runs": row.vm_state != VmState.STOPPED,

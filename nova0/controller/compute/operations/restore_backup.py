@@ -74,7 +74,9 @@ class RestoreBackup(InPlaceRestore[RestoreBackupState]):
             raise Conflict("The backup lacks the server's current root volume. Use `nova0 export --from`.")
         ShelvedFirmwareRow.create(instance_uuid=row.uuid, state=body.firmware)
         data = {"disk": disk, "format": body.disk_format, "devices": list(row.spec.local_disks(disk))}
-        return cls.data_for(row, saved, disk=disk) | data | {"volumes": volumes}
+        password = saved.encrypted_password or None
+        settings = server_snapshots.Settings(user_data=saved.user_data, encrypted_password=password)
+        return cls.data_for(row, saved, settings, disk=disk) | data | {"volumes": volumes}
 
     @classmethod
     def abandoned(cls, row: OperationRow) -> None:

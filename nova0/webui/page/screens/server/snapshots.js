@@ -33,6 +33,7 @@ function restore(server, snapshot) {
     title: t("Restore this snapshot?"),
     text: html`<p>${t("{server} returns to the snapshot {name} of {time}. Data that no snapshot has will be lost.", { server: server.name, name: snapshot.name, time: time(snapshot.created_at) })}</p>
       <p>${t("The server keeps its addresses, rules and snapshots. A running server is restarted.")}</p>
+      ${!snapshot.has_settings && html`<p class="note">${t("This snapshot is from an earlier release, so the server keeps its current user data, such as a container's environment and command.")}</p>`}
       ${count > 0 && html`<p class="note">${t("Attached volumes that are not in the snapshot and stay unchanged: {count}", { count })}</p>`}`,
     fields: [snapshot.volumes.length > 0 && { name: "volumes", label: t("Also restore the volumes"), type: "checkbox", initial: true, hint: t("The root disk is always restored.") }],
     confirm: t("Restore"),
