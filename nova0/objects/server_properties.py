@@ -6,6 +6,7 @@ from nova0.objects.share import is_mount_point
 
 START_ORDER, START_DELAY = "nova0:start_order", "nova0:start_delay"
 MOUNT = "nova0:mount:"  # The tag of a volume's attachment follows, which a copy or a swap of the volume keeps.
+MOUNT_PATH = "nova0:mount_path"  # The Compute API shows the stored path of an attachment under this key.
 MAX_START_ORDER, MAX_START_DELAY_S = 9999, 300
 _LIMITS = {START_ORDER: MAX_START_ORDER, START_DELAY: MAX_START_DELAY_S}
 

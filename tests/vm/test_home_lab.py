@@ -1,13 +1,21 @@
 """A home lab on real guests, used only through `nova0` commands. The tests share one cloud."""
 
+import base64
 import json
 import os
 import stat
+import subprocess
+import sys
 import tarfile
+from contextlib import suppress
+from pathlib import Path
 
 import pytest
 
+from nova0.cli.machine import shutdown
+from nova0.system import mounts
 from tests import oci
+from tests.vm.hosts import run
 from tests.vm.mixed_lab import MixedLab
 from tests.vm.test_everyday import fetch
 from tests.vm.test_lan_dhcp import LEASES
@@ -16,6 +24,14 @@ from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.root, oci.needs_tools]
 MOUNT = "mkdir -p /m; grep -q virtiofs /proc/mounts || mount -t virtiofs {} /m; "
+REBUILD = """
+import argparse, json, sys
+from nova0.cli.cloud.cloud import Cloud
+cloud, path = Cloud.of(argparse.Namespace(config_file=None)), f"/servers/{sys.argv[1]}"
+image = cloud.get("compute", path)["server"]["image"]["id"]
+body, headers = {"rebuild": {"imageRef": image} | json.loads(sys.argv[2])}, {"OpenStack-API-Version": "compute 2.57"}
+cloud.ask("POST", "compute", f"{path}/action", json=body, headers=headers)
+"""
 
 
 @pytest.fixture(scope="module")
@@ -272,3 +288,42 @@ def test_a_container_that_reuses_an_address_is_reachable_at_once(lab):
         assert lab.shell("web", "cat /sys/class/net/eth0/address") in lab.shell("client", f"ip neigh show {address}")
         lab.do("rm", "web")
     assert len(addresses) == 1
+
+
+def exporting_daemons(lab):
+    """Return the /proc directories of the storage daemons that present a volume to a container."""
+    found = []
+    for host in lab.hosts.values():
+        for process in (Path("/proc", pid) for pid in run("ip", "netns", "pids", host.namespace).split()):
+            with suppress(OSError):
+                if b'"type": "fuse"' in (process / "cmdline").read_bytes():
+                    found.append(process)
+    return found
+
+
+@pytest.mark.full
+def test_a_container_keeps_its_path_and_gets_its_settings_back_and_is_unmounted_at_a_shutdown(lab):
+    lab.do("volume", "create", "site", 1)
+    lab.launch(lab.app, "app", "--host", "lab2", "--volume", "site:/data", "--env", "GREETING=v1")
+    lab.shell("app", "echo kept >/data/file")
+    [daemon] = exporting_daemons(lab)
+    assert " /dev/loop" not in (daemon / "mountinfo").read_text().partition(mounts.SCRATCH)[2]
+
+    lab.do("snapshot", "create", "app", "first")
+    server = json.loads(lab.do("show", "app", "--json"))["id"]
+    user_data = base64.b64encode(b'{"env": {"GREETING": "v2"}}').decode()
+    body = json.dumps({"user_data": user_data, "metadata": {"owner": "kim"}})
+    command = [*lab.enter(lab.first), sys.executable, "-c", REBUILD, server, body]
+    subprocess.run(command, env=lab.environment("lab1"), check=True)
+    wait_until(lambda: lab.servers()["app"]["status"] == "ACTIVE", interval_s=0.5)
+    assert lab.shell("app", "echo $GREETING; cat /data/file") == "v2\nkept"
+    lab.do("snapshot", "restore", "app", "first", "--yes")
+    assert lab.shell("app", "echo $GREETING; cat /data/file") == "v1\nkept"
+
+    lab.shell("app", "echo unsynced >/data/file")
+    host = lab.hosts["lab2"]
+    subprocess.run([*lab.enter(host), sys.executable, "-m", shutdown.__name__, host.state_dir], check=True)
+    assert not exporting_daemons(lab)
+    (host.state_dir / "instances-records/boot-id").write_text("another boot")
+    lab.nova0("lab2", "up", "--daemon", timeout_s=180)
+    wait_until(lambda: lab.shell("app", "cat /data/file", check=False) == "unsynced", interval_s=0.5)

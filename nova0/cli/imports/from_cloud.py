@@ -18,7 +18,7 @@ from nova0.cli.imports.source_cloud import SourceCloud
 from nova0.cli.servers import launching, servers, sizes
 from nova0.cli.volumes import volumes
 from nova0.disk_image.layout import GIB
-from nova0.objects.server_properties import MOUNT, START_DELAY, START_ORDER
+from nova0.objects.server_properties import MOUNT, MOUNT_PATH, START_DELAY, START_ORDER
 
 MIN_COMPUTE, MAX_COMPUTE = (2, 47), (2, 79)  # 2.47 (Pike) shows a server's size even if its flavor was deleted.
 MAX_VOLUMES = 25
@@ -135,6 +135,9 @@ class SourceServer:
                 self._omitted.append(f"the server property {name}")  # An expiry date could delete the copy at once.
             else:
                 metadata[name] = value
+        metadata |= {
+            MOUNT + one["tag"]: one[MOUNT_PATH] for one, _ in self._attached if one.get("tag") and MOUNT_PATH in one
+        }
         if server.get("server_groups"):
             self._omitted.append("the membership in a server group")
         if server.get("OS-EXT-SRV-ATTR:user_data"):  # Only an administrator sees it.

@@ -136,6 +136,7 @@ def rewrite_attachments(saved: SavedServer) -> list[str]:
                 bus=one.bus,
                 boot_index=one.boot_index,
                 tag=one.tag or None,
+                path=one.path,
                 read_only=one.read_only,
                 delete_on_termination=old.delete_on_termination if old else volume.id in saved.delete_on_termination,
             )

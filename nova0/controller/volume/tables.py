@@ -152,6 +152,7 @@ class VolumeAttachmentRow(Table):
     bus = CharField(default="virtio")
     boot_index = IntegerField(null=True)
     tag = CharField(null=True)
+    path = CharField(default="")  # A container has the volume here. The default is /mnt/DEVICE.
     read_only = BooleanField(default=False)
     delete_on_termination = BooleanField(default=False)
     connector = TextField(null=True)  # JSON, of one that a client made by the Block Storage API: no guest has it

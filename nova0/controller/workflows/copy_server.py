@@ -157,7 +157,11 @@ class CopyServer(Workflow[CopyState]):
             devices=block_devices.normalised(image_id, [], [])[1],
             multiattach=True,
             zone=spec.zone,
-            metadata={key: path for key, path in source.metadata.items() if key.startswith(server_properties.MOUNT)},
+            metadata={
+                server_properties.MOUNT + str(one.tag): one.path
+                for one in attachments.of_server(source.uuid)
+                if one.path
+            },
             config_drive=spec.config_drive,
             metadata_options=replace(spec.metadata_options, has_profile=False),
             networks=[{"uuid": id} for id in state.networks] or "none",

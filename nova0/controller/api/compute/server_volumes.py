@@ -15,6 +15,7 @@ from nova0.controller.volume import attachments
 from nova0.controller.volume.servers import mappings
 from nova0.controller.volume.tables import VolumeAttachmentRow
 from nova0.objects.devices import device_path
+from nova0.objects.server_properties import MOUNT_PATH
 
 PATH = "/servers/<server_id>/os-volume_attachments"
 _PAGE = {name: {"type": "string", "pattern": "[0-9]+", "maxLength": 20} for name in ("limit", "offset")}
@@ -99,7 +100,7 @@ def _view(request: Request, row: VolumeAttachmentRow) -> dict[str, Any]:
         "volumeId": row.volume_id,
         "serverId": row.server_id,
         "device": device_path(str(row.device), row.bus),
-    }
+    } | ({MOUNT_PATH: row.path} if row.path else {})
     tag = {"tag": row.tag} if request.at_least("2.70") else {}
     return view | tag | ({"delete_on_termination": row.delete_on_termination} if request.at_least("2.79") else {})
 

@@ -96,6 +96,8 @@ class AttachVolume(ChangeVolume[AttachmentState]):
         if volume.multiattach and (driver := driver_support.driver_of(row)) and not driver.shares_volumes:
             raise Conflict(f"Volume {volume.id} cannot be attached: {driver.refusal('multiattach volumes')}.")
         attachment = life.reserve(volume, row.uuid, device=mappings.free_device(row.uuid), **wanted)
+        if attachment.tag:
+            mappings.record_paths(row.uuid)
         return {"attachment_id": attachment.id, "volume_id": volume.id}
 
     @classmethod

@@ -175,6 +175,7 @@ class Rebuild(Replacement[RebuildState]):
         networks.touch({port.network_id for port in networks.rows_of(self.uuid)})  # DHCP gives out its host name
         if (bus := InstanceRow.known("uuid", self.uuid).spec.devices.disk_bus) != old.spec.devices.disk_bus:
             VolumeAttachmentRow.change({"server_id": self.uuid}, bus=bus)
+        mappings.record_paths(self.uuid)
         if self.state.reimage:
             exports.withdraw_of_server(self.uuid)
             volumes.reimage(_root_to_overwrite(self.uuid), self.state.reimage, server_actions.system_context(old))

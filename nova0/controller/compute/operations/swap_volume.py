@@ -31,7 +31,7 @@ from nova0.rpcapi.compute import ComputeAPI
 A = TypeVar("A")
 R = TypeVar("R")
 LOOK_S = 0.5  # how far the mirror is
-_INHERITED = ("device", "bus", "boot_index", "tag", "delete_on_termination")
+_INHERITED = ("device", "bus", "boot_index", "tag", "path", "delete_on_termination")
 
 
 class SwapState(AttachmentState):

@@ -11,6 +11,7 @@ from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import Conflict, NotFound
 from nova0.controller.quota import check
 from nova0.controller.servers import instances, preconditions, server_actions
+from nova0.controller.volume.servers import mappings
 from nova0.objects.instance_profile import MetadataOptions
 from nova0.objects.states import VmState
 
@@ -57,6 +58,9 @@ def _write(caller: Caller, server_id: str, change: Callable[[dict[str, str]], di
         if len(metadata) > len(row.metadata):
             check.metadata_items(row.project_id, len(metadata))
         server_actions.set_metadata(server_id, caller.context, metadata)
+        if mappings.record_paths(server_id) and not server_actions.unfinished(server_id):
+            # The next start therefore defines the guest again.
+            InstanceRow.change({"uuid": server_id}, generation=row.generation + 1)
         return metadata
 
     metadata = caller.store.write(closure)

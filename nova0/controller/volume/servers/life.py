@@ -101,6 +101,8 @@ def reserve_all(
                 VolumeAttachmentRow.create(volume_id=_made(device, context).id, server_id=uuid, **columns)
         except NotFound as error:
             raise BadRequest(f"{_INVALID}: {error.message}") from None
+    if any(device.get("tag") for device in wanted):
+        mappings.record_paths(uuid)
 
 
 def reserve(volume: VolumeRow, uuid: str, *, multiattach: bool, **columns: Any) -> VolumeAttachmentRow:

@@ -45,8 +45,8 @@ def for_host(
 ) -> tuple[AttachedVolume, ...]:
     """Return the volumes that are attached or being attached, without reserved and detaching ones.
 
-    `bus` replaces the recorded bus, which a rebuild changes only after the new guest is defined. The server's
-    `metadata` has the mount points for a container."""
+    `bus` replaces the recorded bus, which a rebuild changes only after the new guest is defined. Likewise, a mount
+    path in the server's `metadata` replaces the recorded one."""
     return tuple(
         AttachedVolume(
             attachment_id=row.id,
@@ -57,12 +57,28 @@ def for_host(
             read_only=row.read_only,
             multiattach=bool((volume := VolumeRow.one("id", row.volume_id)) and volume.multiattach),
             tag=fields.name(row.tag or ""),
-            path=fields.name((metadata or {}).get(server_properties.MOUNT + row.tag, "") if row.tag else ""),
+            path=fields.name(_path(row, metadata or {})),
             limits=qos.limits_of(volume.type_id if volume else ""),
         )
         for row in rows
         if row.status in ("attaching", "attached")
     )
+
+
+def record_paths(uuid: str) -> bool:
+    """Copy the mount paths in a server's metadata to its attachments, and return whether one of them has changed.
+
+    An attachment keeps its path when the property is removed, because many clients replace the whole metadata."""
+    rows = VolumeAttachmentRow.where("server_id = ? AND tag IS NOT NULL", uuid)
+    metadata = InstanceRow.known("uuid", uuid).metadata if rows else {}
+    changed = {row.id: path for row in rows if (path := _path(row, metadata)) != row.path}
+    for id, path in changed.items():
+        VolumeAttachmentRow.change({"id": id}, path=path)
+    return bool(changed)
+
+
+def _path(row: VolumeAttachmentRow, metadata: dict[str, str]) -> str:
+    return (metadata.get(server_properties.MOUNT + row.tag) if row.tag else None) or str(row.path)
 
 
 def free_device(uuid: str) -> str:

@@ -16,6 +16,8 @@ from itertools import count
 from pathlib import Path
 from typing import ClassVar
 
+from msgspec.structs import replace
+
 from nova0.disk_image import layout
 from nova0.drivers.findings import Look
 from nova0.host.shares import sources, usb
@@ -126,6 +128,12 @@ class LxcDriver(ContainerControl):
         disk, owner, size_gb = guest.disk(disk_name(instance.disk)), self.first_id_of(guest), instance.flavor.root_gb
         setup = Setup(first_id=owner, shares=list(instance.shares), disk=disk.name)
         setup.volumes = {one.attachment_id: mount_of(one, disks.volumes[one.attachment_id]) for one in instance.volumes}
+        earlier = Setup.of(guest).volumes
+        for one in instance.volumes:  # With release 0.3.0, a change of the server's metadata could erase a path.
+            if not one.path and one.attachment_id in earlier:
+                setup.volumes[one.attachment_id] = replace(
+                    setup.volumes[one.attachment_id], path=earlier[one.attachment_id].path
+                )
         if any(one.kind == DIRECTORY for one in setup.shares) and shutil.which("bindfs") is None:
             raise DriverError(f"host directories in containers need bindfs: {install_hint('bindfs')}")
         if not disk.exists():

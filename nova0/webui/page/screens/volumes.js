@@ -177,7 +177,7 @@ export function ServerVolumes({ server }) {
   const attachments = useData(["volumes"], readAttachments, [isMounted]).data;
   function mountPath({ id }) {
     const found = attachments?.find((one) => one.volumeId === id);
-    return found && (server.metadata[MOUNT + found.tag] ?? found.device?.replace("/dev/", "/mnt/"));
+    return found && (found["nova0:mount_path"] ?? found.device?.replace("/dev/", "/mnt/"));
   }
   const [name, , size] = firstColumns();
   const columns = [
