@@ -48,6 +48,7 @@ if dmesg | grep 'apparmor="DENIED"'; then
     code=1
 fi
 if [ $code = 75 ]; then exec systemctl reboot; fi
+if [ $code = 76 ]; then sync /etc/nova0-fresh && echo b > /proc/sysrq-trigger; fi
 echo $code > /dev/ttyS2
 exec systemctl poweroff --force
 SCRIPT

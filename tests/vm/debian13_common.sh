@@ -18,4 +18,4 @@ report() {
     grep -hv -e '^  ' -e 'loop was blocked' /var/lib/nova0/log/*.log | tail -n 40
     tail -n 5 /var/log/libvirt/qemu/*.log /var/lib/nova0/instances/*/console.log
 }
-trap 'code=$?; if [ $code != 0 ] && [ $code != 75 ]; then report; fi' EXIT
+trap 'code=$?; if [ $code != 0 ] && [ $code != 75 ] && [ $code != 76 ]; then report; fi' EXIT
