@@ -2,10 +2,14 @@
 
 import pytest
 
+from nova0.cli.cloud import clouds
+from nova0.cli.cloud.cloud import Cloud
+from nova0.cli.servers import acting
 from nova0.host.operations import adopt
 from nova0.objects.states import START_PENDING, PowerState
 from tests.operations.test_server_volumes import attach
 from tests.operations.test_shared_storage import troubles
+from tests.operations.world import PASSWORD
 from tests.waiting import wait_until
 
 
@@ -51,6 +55,15 @@ def test_a_server_starts_when_the_host_of_its_volume_boots_later(world, server):
     world.start(world.storage)
     wait_until(lambda: state(world, server) == ("ACTIVE", PowerState.RUNNING))
     assert not is_pending(world)
+
+
+def test_the_start_command_gives_the_reason_and_does_not_claim_that_the_server_runs(world, server):
+    boot_without_the_volumes_host(world, server)
+    cloud = Cloud(clouds.entry(world.url, "admin", PASSWORD))
+    cloud.sign_in()
+    cloud.token = world.session.headers["X-Auth-Token"]
+    [outcome] = acting.start(cloud, [server])
+    assert START_PENDING in outcome.error
 
 
 def test_a_stop_ends_a_pending_start(world, server):

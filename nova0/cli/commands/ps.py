@@ -82,7 +82,9 @@ def _servers(args: argparse.Namespace) -> int:
     odd = [
         number
         for number, server in enumerate(found)
-        if server["status"] in ("ERROR", "PAUSED", "SHUTOFF") or servers.has_no_guest(server)
+        if server["status"] in ("ERROR", "PAUSED", "SHUTOFF")
+        or servers.has_no_guest(server)
+        or servers.has_pending_start(server)
     ]
     viewer = host_view.with_host_names(cloud) if odd else cloud
     for number in odd[:MOST_ASKED]:

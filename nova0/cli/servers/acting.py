@@ -55,6 +55,10 @@ def start(cloud: Cloud, names: Sequence[str], wait: bool = True) -> Iterator[Out
     """Have them run: those that are stopped, paused or suspended."""
 
     def begin(server: Server) -> str:
+        if servers.has_pending_start(server):
+            raise Failure(
+                servers.reason(cloud, server) or "the server's host is retrying its start: see `nova0 doctor`"
+            )
         if _rests(server, "ACTIVE"):
             return "runs already"
         _not_in_error(server)

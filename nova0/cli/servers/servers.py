@@ -96,6 +96,12 @@ def has_no_guest(server: dict[str, Any]) -> bool:
     return rests and server.get("OS-EXT-STS:power_state") == 0
 
 
+def has_pending_start(server: dict[str, Any]) -> bool:
+    """Return whether the server's host has failed to start it after a reboot, and is still trying."""
+    is_off = server.get("OS-EXT-STS:power_state") in (4, 6)  # These states are SHUTDOWN and CRASHED.
+    return is_off and server["status"] == "ACTIVE" and not server.get("OS-EXT-STS:task_state")
+
+
 def reason(cloud: Cloud, server: dict[str, Any]) -> str:
     """Why it is in ERROR, or was paused or stopped though nobody asked for that, or that nothing runs for it; "" where
     there is nothing to say."""
@@ -103,8 +109,8 @@ def reason(cloud: Cloud, server: dict[str, Any]) -> str:
         return cloud.qualify_hints(str((server.get("fault") or {}).get("message") or ""))
     if has_no_guest(server):
         return "the guest is missing from its host: `nova0 store accept --dry-run` on the controller searches all hosts"
-    is_off = server["status"] == "ACTIVE" and server.get("OS-EXT-STS:power_state") in (4, 6)  # Its start is pending.
-    if not (is_off or server["status"] in ("PAUSED", "SHUTOFF")) or server.get("OS-EXT-STS:task_state"):
+    is_at_rest = server["status"] in ("PAUSED", "SHUTOFF") and not server.get("OS-EXT-STS:task_state")
+    if not (is_at_rest or has_pending_start(server)):
         return ""
     try:
         actions = cloud.get("compute", f"/servers/{server['id']}/os-instance-actions")["instanceActions"]
