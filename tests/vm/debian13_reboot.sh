@@ -1,45 +1,31 @@
 #!/bin/sh
 # A container with a volume and a virtual machine write while the machine reboots in order, and while it loses power.
-# `scripts/fresh --vm` runs this script at each boot.
+# `scripts/fresh --vm` runs this script at each boot. It starts Python as rarely as possible, because that is slow here.
 set -eu
 . tests/vm/debian13_common.sh
-state=/var/lib/nova0
+state=/var/lib/nova0 boot=$NOVA0_FRESH_BOOT
 
 console() { if [ "$1" = box ]; then echo $state/lxc/*/console.log; else echo $state/instances/*/console.log; fi; }
-file_of() { if [ "$1" = box ]; then echo /data/numbers; else echo /root/numbers; fi; }
+has_booted() { [ "$(grep -asc ready: "$(console "$1")")" = "$boot" ]; }
+await_boot() { retry has_booted "$1" || retry has_booted "$1" || retry has_booted "$1"; }
 acknowledged() { sed -n 's/.*wrote \([0-9]*\)\..*/\1/p' "$(console "$1")" | tail -n 1 | grep . || echo 0; }
 has_written() { [ "$(acknowledged "$1")" -ge "$2" ]; }
 keep_writing() { for guest in box vm; do retry has_written $guest $(($(acknowledged $guest) + 3)); done; }
 guest_processes() { cat $state/lxc/*/monitor.lock /run/libvirt/qemu/instance-*.pid; }
 
-# Each guest appends a number to a file, syncs the file, and then prints the number on its console.
-start_writers() {
-    sync
-    for guest in box vm; do
-        file=$(file_of $guest)
-        nova0 ssh $guest "touch $file; n=\$(wc -l < $file)
-            while n=\$((n + 1)); echo \$n >> $file && sync $file; do echo wrote \$n.; usleep 300000; done \
-                < /dev/null > /dev/console 2>&1 &"
-    done
-    keep_writing
+# visit GUEST DIRECTORY: copy the guest's data to /tmp/GUEST, and start its writer, which appends a number to a file,
+# syncs the file, and then prints the number on the console. The guest's last write at a shutdown is not synced.
+visit() {
+    nova0 ssh "$1" "cd $2; touch numbers stopped; sed 's/^/stopped /' stopped; cat numbers; n=\$(wc -l < numbers)
+        mkdir /dev/writing || exit 0
+        echo '::shutdown:/bin/sh -c \"echo $boot > $2/stopped\"' >> /etc/inittab; kill -HUP 1; sync
+        while n=\$((n + 1)); echo \$n >> numbers && sync numbers; do echo wrote \$n.; sleep 1; done \
+            < /dev/null > /dev/console 2>&1 &" > "/tmp/$1"
 }
 
-# check_data GUEST COUNT: verify that the guest's file begins with the numbers from 1 to COUNT.
-check_data() {
-    retry nova0 ssh "$1" true
-    found=$(nova0 ssh "$1" "cat $(file_of "$1")" | awk '$0 != NR { exit } { n = NR } END { print n + 0 }')
-    echo "$1: $2 writes were acknowledged, and $found are stored"
-    [ "$2" -gt 0 ] && [ "$found" -ge "$2" ]
-}
-
-# The container's last write is not synced, so only an orderly stop and an unmount of the volume store it.
-write_at_shutdown() {
-    nova0 ssh box "echo '::shutdown:/bin/sh -c \"echo $NOVA0_FRESH_BOOT > /data/stopped\"' >> /etc/inittab; kill -HUP 1"
-}
-
-if [ "$NOVA0_FRESH_BOOT" = 1 ]; then
+if [ "$boot" = 1 ]; then
     allow_a_slow_machine
-    step "an orderly reboot of a cloud that was started from a session, with the unit of release 0.3.0"
+    step "a cloud that is started from a session, with the unit of release 0.3.0"
     # At a shutdown, systemd kills all processes of a scope, such as a login session.
     systemd-run --quiet --scope nova0 up --daemon --driver libvirt,lxc
     nova0 enable
@@ -47,40 +33,43 @@ if [ "$NOVA0_FRESH_BOOT" = 1 ]; then
     systemctl daemon-reload
     nova0 image add /srv/tiny.tar --name tiny-container
     nova0 volume create data 1
-    nova0 launch tiny-container box --volume data:/data --timeout 900
-    nova0 launch tiny vm --timeout 900
-    write_at_shutdown
-    start_writers
-    exit 75
+    nova0 launch tiny-container box --volume data:/data --no-wait
+    await_boot box
+    nova0 launch tiny vm --no-wait
 fi
 
-step "both guests start without a command"
-# A guest inside an emulated machine boots only while little else runs, so this waits without starting Python.
+step "both guests run"
 for guest in box vm; do
-    timeout 1200 sh -c "until [ \$(grep -ac ready: $(console $guest)) = $NOVA0_FRESH_BOOT ]; do sleep 5; done"
+    await_boot $guest
+    if [ "$boot" != 3 ]; then acknowledged $guest > /srv/acknowledged-$guest; fi
 done
-if [ "$NOVA0_FRESH_BOOT" = 3 ]; then
-    for guest in box vm; do check_data $guest "$(cat /srv/acknowledged-$guest)"; done
-else
-    for guest in box vm; do check_data $guest "$(acknowledged $guest)"; done
-    [ "$(nova0 ssh box cat /data/stopped)" = $((NOVA0_FRESH_BOOT - 1)) ]
-fi
+sync
+retry visit box /data
+retry visit vm /root
+for guest in box vm; do
+    stored=$(grep -av stopped /tmp/$guest | awk '$0 != NR { exit } { n = NR } END { print n + 0 }')
+    echo "$guest: $(cat /srv/acknowledged-$guest) writes were acknowledged, and $stored are stored"
+    [ "$stored" -ge "$(cat /srv/acknowledged-$guest)" ]
+done
+case $boot in 2|4) grep -x "stopped $((boot - 1))" /tmp/box ;; esac
+keep_writing
 
-case $NOVA0_FRESH_BOOT in
+case $boot in
+1)
+    step "an orderly reboot"
+    exit 75
+    ;;
 2)
     step "a power failure"
-    start_writers
     for guest in box vm; do acknowledged $guest > /srv/acknowledged-$guest; done
-    sync /srv/acknowledged-* /srv
+    sync /srv/acknowledged-*
     exit 76
     ;;
 3)
     step "a restart of the unit and nova0 down keep the guests running, and a reboot still stops them in order"
-    write_at_shutdown
-    start_writers
     before=$(guest_processes)
     systemctl restart nova0
-    retry nova0 ssh box true
+    retry test -e $state/run/host.json
     nova0 down
     keep_writing
     [ "$(guest_processes)" = "$before" ]

@@ -89,10 +89,10 @@ def test_the_demo_runs_a_cloud_that_survives_a_reboot(firewall):
     assert subprocess.run([FRESH, *words], check=False).returncode == 0
 
 
-@pytest.mark.timeout(3600)
+@pytest.mark.timeout(7200)
 def test_a_container_and_a_machine_return_with_their_data_after_a_reboot_and_a_power_failure():
     before = (
-        f"scripts/demo --prepare && {INSTALL} lxc e2fsprogs && systemctl mask lxc-net && "
+        f"scripts/demo --prepare && {INSTALL} lxc e2fsprogs && systemctl mask lxc lxc-net && "
         "nova0 image build tiny --container --output /srv"
     )
     words = ["--vm", "--before", before, "tests/vm/debian13_reboot.sh"]

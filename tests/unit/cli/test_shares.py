@@ -3,6 +3,7 @@
 import pytest
 
 from nova0.cli.failure import Failure
+from nova0.cli.main import main
 from nova0.cli.servers import snapshots
 from tests.unit.cli.test_everyday import admin as admin
 from tests.unit.cli.test_everyday import demo as demo
@@ -73,9 +74,11 @@ def test_options_that_would_have_no_effect_are_refused(nova0):
     assert "start order" not in nova0("show web")
 
 
-def test_a_restore_says_when_the_snapshot_lacks_the_user_data(nova0, monkeypatch):
+def test_a_restore_says_when_the_snapshot_lacks_the_user_data(nova0, started, monkeypatch, capsys):
     nova0("launch tiny web")
     nova0("snapshot create web one")
     assert "user data" not in nova0("snapshot restore web one --yes")
     monkeypatch.setattr(snapshots, "find", lambda *words, find=snapshots.find: find(*words) | {"has_settings": False})
-    assert "keeps its current user data" in nova0("snapshot restore web one --yes")
+    monkeypatch.setenv("OS_CLIENT_CONFIG_FILE", started.environment["OS_CLIENT_CONFIG_FILE"])
+    assert main(["snapshot", "restore", "web", "one", "--yes"]) == 0
+    assert "keeps its current user data" in capsys.readouterr().out
