@@ -9,6 +9,7 @@ import pytest
 
 from nova0.host.virt.volumes import GuestMonitor
 from nova0.host.volumes import direct, peer_sockets
+from nova0.host.volumes.relay import nbd
 from nova0.objects.errors import DriverError, VolumeError
 from tests.unit.volumes.storage_lab import GIB, an_export, does, new_id
 from tests.waiting import wait_until
@@ -102,3 +103,18 @@ def test_the_relay_connects_again_after_the_guest_has_closed_the_volume(lab, han
     assert not connectors._daemons[id].probe_peers()
     connectors.machine.direct_disks.release(id)
     wait_until(lambda: connectors._daemons[id].probe_peers(), "the relay still stands by", timeout_s=30)
+
+
+@pytest.mark.parametrize("multiattach", [False, True], ids=["relay", "QEMU"])
+def test_each_kind_of_connector_answers_the_read_that_makes_it_reconnect(lab, multiattach):
+    socket = lab.connect(*lab.export(lab.create(), an_export("store")), multiattach=multiattach)
+    received = bytearray()
+
+    def has_reply():
+        with contextlib.suppress(BlockingIOError):
+            received.extend(client.recv(4096))
+        return nbd.CHUNK_MAGIC.to_bytes(4) in received
+
+    with contextlib.closing(peer_sockets.request_read(socket)) as client:
+        wait_until(has_reply, lambda: received)
+    assert not nbd.reply_header(received, received.index(nbd.CHUNK_MAGIC.to_bytes(4)))[3]
