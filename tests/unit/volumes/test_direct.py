@@ -8,7 +8,8 @@ from functools import partial
 import pytest
 
 from nova0.host.virt.volumes import GuestMonitor
-from nova0.host.volumes import direct
+from nova0.host.volumes import direct, peer_sockets
+from nova0.host.volumes.relay import nbd
 from nova0.objects.errors import DriverError, VolumeError
 from tests.unit.volumes.storage_lab import GIB, an_export, does, new_id
 from tests.waiting import wait_until
@@ -44,12 +45,14 @@ class Monitor(GuestMonitor):
 
 
 @pytest.fixture
-def hand_over(lab):
+def hand_over(lab, monkeypatch):
+    monkeypatch.setattr(peer_sockets, "PROBE_INTERVAL_S", 0.2)
     lab.volume, lab.local = lab.create(), an_export("store")
     lab.socket, connectors = lab.connect(*lab.export(lab.volume, lab.local)), lab.machines["store"].connectors
     state = direct.State(server=new_id(), attachment_id=lab.socket.name, export_name=lab.local.name)
     serving = connectors.machine.direct_disks.source_of(connectors.local_export(lab.socket.name))
-    return partial(serving.hand_over, state, stand_by=partial(connectors.stand_by, lab.socket.name))
+    yield partial(serving.hand_over, state, stand_by=partial(connectors.stand_by, lab.socket.name))
+    wait_until(lambda: not lab.machines["store"].upkeep.troubles(), lab.machines["store"].upkeep.troubles)
 
 
 @pytest.mark.parametrize("command", ["add-fd", "blockdev-add", "qom-set"])
@@ -92,3 +95,26 @@ def test_a_header_that_names_a_data_file_is_never_opened(lab):
     ):
         with pytest.raises(VolumeError, match="external data file"):
             use()
+
+
+def test_the_relay_connects_again_after_the_guest_has_closed_the_volume(lab, hand_over):
+    connectors, id = lab.machines["store"].connectors, lab.socket.name
+    hand_over(Monitor())
+    assert not connectors._daemons[id].probe_peers()
+    connectors.machine.direct_disks.release(id)
+    wait_until(lambda: connectors._daemons[id].probe_peers(), "the relay still stands by", timeout_s=30)
+
+
+@pytest.mark.parametrize("multiattach", [False, True], ids=["relay", "QEMU"])
+def test_each_kind_of_connector_answers_the_read_that_makes_it_reconnect(lab, multiattach):
+    socket = lab.connect(*lab.export(lab.create(), an_export("store")), multiattach=multiattach)
+    received = bytearray()
+
+    def has_reply():
+        with contextlib.suppress(BlockingIOError):
+            received.extend(client.recv(4096))
+        return nbd.CHUNK_MAGIC.to_bytes(4) in received
+
+    with contextlib.closing(peer_sockets.request_read(socket)) as client:
+        wait_until(has_reply, lambda: received)
+    assert not nbd.reply_header(received, received.index(nbd.CHUNK_MAGIC.to_bytes(4)))[3]
