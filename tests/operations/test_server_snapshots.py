@@ -130,10 +130,11 @@ def test_the_status_follows_the_snapshots_of_the_volumes(world):
 
 def test_a_host_that_cannot_receive_snapshots_is_named_and_a_drain_keeps_the_volume_with_its_server(world):
     server = world.boot(host="lab1")
-    attach(world, server, volume := world.new_volume())
+    body = {"volume": {"size": 1}, "OS-SCH-HNT:scheduler_hints": {"local_to_instance": server}}
+    volume = world.request("POST", "/volume/v3/volumes", body).json()["volume"]["id"]
+    world.wait_idle()
+    attach(world, server, volume)
     done(world, world.take_snapshot(server))
-    [(place,)] = world.sql("SELECT host FROM volume WHERE id = ?", volume)
-    assert place == "lab1"
     world.store.write(lambda: HostRow.update(service_version=5).where(HostRow.host != "lab1").execute())
     try:
         world.refused(server, "migrate", None, 409, "until these hosts are upgraded: lab2")

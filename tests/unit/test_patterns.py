@@ -23,7 +23,7 @@ MADE = {
     "nova0/controller/auth/aws_policy/conditions.py": 1,  # fnmatch translates wildcards, and the text is bounded.
     "nova0/controller/auth/aws_policy/document.py": 2,  # These come from constants.
     "nova0/disk_image/unpacking/detection.py": 2,  # These contain a constant list of suffixes.
-    "nova0/disk_image/unpacking/worker.py": 1,  # This comes from a fixed table of settings.
+    "nova0/disk_image/unpacking/containers.py": 1,  # This comes from a fixed table of settings.
     "nova0/cli/checks/patroni.py": 1,  # This contains the name of a program from a fixed table.
     "nova0/controller/data_files/references.py": 1,  # This is the constant pattern of a data directory.
     "nova0/controller/api/service.py": 1,  # This is the constant `empty_id` of an API's declaration.

@@ -20,7 +20,7 @@ def proxmox_hardware(config: bytes) -> Hardware:
     for name, pattern in patterns.items():
         if found := re.search(f"(?am)^{pattern}", text):
             setattr(hardware, name, int(found[1]))
-    entries = re.findall(r"(?m)^(mp|unused|dev|lxc\.mount\.entry)\d* *[:=] *(\S.*)", text)
+    entries = re.findall(r"(?m)^(mp|unused|dev|lxc\.mount\.entry)[0-9]* *[:=] *(\S.*)", text)
     hardware.notes = _bounded([_proxmox_note(kind, value.strip()) for kind, value in entries])
     return hardware
 
