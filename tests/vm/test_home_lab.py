@@ -9,6 +9,7 @@ import sys
 import tarfile
 from contextlib import suppress
 from pathlib import Path
+from unittest.mock import ANY
 
 import pytest
 
@@ -302,7 +303,7 @@ def exporting_daemons(lab):
 
 
 @pytest.mark.full
-def test_a_container_keeps_its_path_and_gets_its_settings_back_and_is_unmounted_at_a_shutdown(lab):
+def test_a_container_keeps_its_path_and_gets_its_settings_back_and_is_unmounted_at_a_shutdown(lab, tmp_path):
     lab.do("volume", "create", "site", 1)
     lab.launch(lab.app, "app", "--host", "lab2", "--volume", "site:/data", "--env", "GREETING=v1")
     lab.shell("app", "echo kept >/data/file")
@@ -322,8 +323,12 @@ def test_a_container_keeps_its_path_and_gets_its_settings_back_and_is_unmounted_
 
     lab.shell("app", "echo unsynced >/data/file")
     host = lab.hosts["lab2"]
-    subprocess.run([*lab.enter(host), sys.executable, "-m", shutdown.__name__, host.state_dir], check=True)
-    assert not exporting_daemons(lab)
+    environment = lab.environment("lab2") | {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
+    for state, daemons in (("running", [ANY]), ("stopping", [])):
+        (tmp_path / "systemctl").write_text(f"#!/bin/sh\necho {state}")
+        (tmp_path / "systemctl").chmod(0o755)
+        subprocess.run([*lab.enter(host), sys.executable, "-m", shutdown.__name__], env=environment, check=True)
+        assert exporting_daemons(lab) == daemons
     (host.state_dir / "instances-records/boot-id").write_text("another boot")
     lab.nova0("lab2", "up", "--daemon", timeout_s=180)
     wait_until(lambda: lab.shell("app", "cat /data/file", check=False) == "unsynced", interval_s=0.5)

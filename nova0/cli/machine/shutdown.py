@@ -1,8 +1,8 @@
 """Stops containers and User-Mode Linux guests when the machine shuts down, as libvirt-guests does for libvirt's guests.
 
-`nova0 up` registers a transient systemd unit, which runs `python -m nova0.cli.machine.shutdown STATE_PATH` when it is
-stopped during a shutdown. The unit is separate from nova0.service, so it also works after `nova0 down`, with a service
-file of an earlier release, and when nova0 was started from a login session.
+`nova0 up` registers a transient systemd unit, which runs this module when it is stopped. The unit is separate from
+nova0.service, so it also works after `nova0 down`, with a service file of an earlier release, and when nova0 was
+started from a login session.
 """
 
 from __future__ import annotations
@@ -20,10 +20,6 @@ UNIT_TIMEOUT_S = 300
 OWN_CGROUP = Path("/proc/self/cgroup")
 # systemd stops a unit before those that it is ordered after.
 _AFTER = "network.target network-online.target remote-fs.target libvirt-guests.service virt-guest-shutdown.target"
-_COMMAND = (
-    "/bin/sh -c 'if systemctl is-system-running | grep -qx stopping; then "
-    'exec "$$NOVA0_PYTHON" -P -m nova0.cli.machine.shutdown "$$NOVA0_STATE_PATH"; fi\''
-)
 
 
 def is_supported() -> bool:
@@ -42,9 +38,9 @@ def register(state_path: Path) -> str:
     done = _run(
         *("systemd-run", "--quiet", "--collect", "--remain-after-exit", f"--unit={name}"),
         "--description=Orderly shutdown of nova0's containers",
-        *(f"--setenv=NOVA0_PYTHON={sys.executable}", f"--setenv=NOVA0_STATE_PATH={state_path}"),
+        f"--setenv=NOVA0_STATE_PATH={state_path}",
         *(f"--property=After={_AFTER} {parent}", f"--property=TimeoutStopSec={UNIT_TIMEOUT_S}"),
-        *(f"--property=ExecStop={_COMMAND}", "--no-block", "/bin/true"),
+        *(f'--property=ExecStop="{sys.executable}" -P -m {__name__}', "--no-block", "/bin/true"),
     )
     if done.returncode and "already" not in done.stderr:  # The unit may still wait for the network.
         return f"containers will not be stopped in order when this machine shuts down: {done.stderr.strip()}"
@@ -110,8 +106,8 @@ def _run(*command: str) -> subprocess.CompletedProcess[str]:
         return subprocess.CompletedProcess(command, 1, "", str(error))
 
 
-if __name__ == "__main__":
+if __name__ == "__main__" and _run("systemctl", "is-system-running").stdout.strip() == "stopping":
     from nova0.system import monkey
 
     monkey.patch_all()
-    stop_guests(Path(sys.argv[1]))
+    stop_guests(Path(os.environ["NOVA0_STATE_PATH"]))
