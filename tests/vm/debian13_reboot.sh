@@ -25,6 +25,8 @@ visit() {
 
 if [ "$boot" = 1 ]; then
     allow_a_slow_machine
+    printf '#!/bin/sh\nexec /usr/bin/ssh -o ConnectTimeout=300 "$@"\n' > /usr/local/bin/ssh
+    chmod +x /usr/local/bin/ssh
     step "a cloud that is started from a session, with the unit of release 0.3.0"
     # At a shutdown, systemd kills all processes of a scope, such as a login session.
     systemd-run --quiet --scope nova0 up --daemon --driver libvirt,lxc
