@@ -111,7 +111,7 @@ def _build(target: Path) -> None:
 def _activate(state_dir: Path) -> None:
     """Rename the new environment. The sandbox uses none of its scripts, which contain the former path."""
     _delete(directory(state_dir))
-    _replacement(state_dir).rename(directory(state_dir))
+    atomic_file.move_directory(_replacement(state_dir), directory(state_dir))
 
 
 def _delete(environment: Path) -> None:

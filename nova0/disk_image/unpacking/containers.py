@@ -40,7 +40,7 @@ def _proxmox_note(kind: str, value: str) -> str:
     if kind == "lxc.mount.entry":
         source, path, *_ = (*value.split(), "")
         return _omitted(f"/{path.lstrip('/')}", source)
-    options = dict(part.split("=", 1) if "=" in part else ("volume", part) for part in value.split(","))
+    options = dict(part.split("=", 1) if "=" in part else ["volume", part] for part in value.split(","))
     source = options.get("volume") or options.get("path", "")
     if kind != "mp":
         return f"the {'device' if kind == 'dev' else 'unused volume'} {source} is not copied"

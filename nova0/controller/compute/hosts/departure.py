@@ -90,8 +90,12 @@ def withdraw_shares(store: Store, evicted: Collection[str]) -> None:
             row for row in shares.ShareRow.where("host IN (SELECT host FROM host)") if row.host in evicted
         ]
 
+    def withdraw() -> None:
+        for row in orphaned():
+            shares.withdraw(row)
+
     if store.read(orphaned):
-        store.write(lambda: [shares.withdraw(row) for row in orphaned()])
+        store.write(withdraw)
 
 
 def _close(host: str) -> None:
