@@ -15,7 +15,7 @@ from nova0.system.packages import install_hint
 DISK_BLOCKS_MB, DISK_WARNS_MB = 200, 2048
 MEMORY_WARNS_MB = 512
 DOOR_PORT = 7740
-LATEST = EARLIEST_TIME + 10 * 365 * 86400  # no machine runs this version by then
+LATEST = EARLIEST_TIME + 10 * 365 * 86400  # A later date is believed only if a time service runs.
 
 
 def check(look: Look) -> list[Finding]:
@@ -67,12 +67,12 @@ def _memory(look: Look) -> Finding:
 
 
 def _clock(look: Look) -> Finding:
-    if not EARLIEST_TIME <= time.time() < LATEST:
-        found = time.strftime("the system date is %Y-%m-%d, so certificates and tokens will fail validation")
-        remedy = f"set it: date -s 'YYYY-MM-DD HH:MM'; then {install_hint('chrony', look.root)}"
-        return Finding("clock", BLOCKS, found, remedy)
     synced = (look.root / "run/systemd/timesync/synchronized").exists()
     keeper = next((name for name in ("chronyd", "ntpd", "systemd-timesyncd") if _runs(look, name)), None)
+    if time.time() < EARLIEST_TIME or (time.time() >= LATEST and not (synced or keeper)):
+        found = time.strftime("the system date is %Y-%m-%d, so downloads over HTTPS and signed AWS requests can fail")
+        remedy = f"set it: date -s 'YYYY-MM-DD HH:MM'; then {install_hint('chrony', look.root)}"
+        return Finding("clock", BLOCKS, found, remedy)
     if synced or keeper:
         return Finding("clock", OK, f"synchronized by {keeper or 'systemd-timesyncd'}")
     return Finding("clock", WARNING, "no time synchronization service was found", install_hint("chrony", look.root))

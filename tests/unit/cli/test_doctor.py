@@ -283,6 +283,15 @@ def test_a_clock_that_is_years_off_blocks(tmp_path, monkeypatch, years):
     assert found.level == BLOCKS and "date -s" in found.remedy
 
 
+@pytest.mark.parametrize(("years", "level"), [(-15, BLOCKS), (11, OK)])
+def test_a_time_service_vouches_for_a_late_date_but_not_for_an_unset_clock(tmp_path, monkeypatch, years, level):
+    (tmp_path / "proc/1").mkdir(parents=True)
+    (tmp_path / "proc/1/comm").write_text("chronyd\n")
+    moment = time.time() + years * 365 * 86400
+    monkeypatch.setattr(room.time, "time", lambda: moment)
+    assert of(room.check(Look(tmp_path, root=tmp_path)), "clock").level == level
+
+
 def test_a_clock_apart_from_the_controllers_is_told():
     class Node:
         def ping(self, agent):
