@@ -10,6 +10,7 @@ import pytest
 from nova0.cli.failure import Failure
 from nova0.cli.imports import from_cloud, security_groups
 from nova0.cli.imports.journal import Journal
+from nova0.objects.server_properties import MOUNT_PATH
 from tests.foreign_images import ova
 from tests.two_clouds import add_source, added, at_stage, entry_of, inventory, session
 from tests.unit.cli.test_up import Box
@@ -123,6 +124,14 @@ def test_a_server_arrives_with_its_size_key_and_rules_and_the_source_is_unchange
 
     new.api.delete("network", f"/security-group-rules/{rule['id']}")
     assert "earlier copy web-old has other rules" in new.run(*IMPORT, "web", "twin", code=1).stderr
+
+
+def test_a_volume_keeps_its_mount_path_although_the_property_was_removed(old, new):
+    id = stopped(old, "notes", metadata={"nova0:mount:data": "/srv/notes"})
+    old.api.ask("PUT", "compute", f"/servers/{id}/metadata", json={"metadata": {}})
+    path = f"/servers/{new.json(*IMPORT, id)['id']}/os-volume_attachments"
+    [attachment] = new.api.ask("GET", "compute", path, headers=LATEST).json()["volumeAttachments"]
+    assert attachment[MOUNT_PATH] == "/srv/notes"
 
 
 @pytest.mark.long
