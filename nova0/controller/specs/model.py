@@ -70,7 +70,7 @@ class Cells(enum.Enum):
 
 
 class Expiry(enum.Enum):
-    """What the expiry of a project does to a resource that can be used without a login."""
+    """Says what the expiry of a project does to a resource that can be used without a login."""
 
     STOPS = enum.auto()
     REMAINS = enum.auto()
