@@ -98,6 +98,25 @@ def test_a_snapshot_is_taken_restored_and_deleted(cloud, visit):
 
 
 @pytest.mark.full
+def test_a_snapshot_that_lost_a_volume_restores_only_the_disks(cloud, visit):
+    tab = visit()
+    server = open_with_volume(cloud, tab, "shop")["id"]
+    tab.click("Take a snapshot")
+    tab.dialog.get_by_label("Include the attached volumes").check()
+    tab.answer({"name": "partial"})
+    expect(tab.row("partial")).to_contain_text("Available")
+    [part] = cloud.ask("GET", "/volume/v3/snapshots?name=shop/partial")["snapshots"]
+    cloud.ask("DELETE", f"/volume/v3/snapshots/{part['id']}")
+    expect(tab.row("partial")).to_contain_text("Incomplete")
+    expect(tab.main).to_contain_text("restores only the server's own disks")
+    tab.click("Restore")
+    with tab.page.expect_response("**/restore") as response:
+        tab.answer()
+    assert response.value.ok and response.value.request.post_data_json == {"volumes": False}
+    assert cloud.rested(server)["status"] == "ACTIVE"
+
+
+@pytest.mark.full
 def test_an_administrator_shares_a_directory_and_a_member_uses_it(cloud, visit, files):
     admin, tab = visit(), visit("demo")
     admin.go("shares")

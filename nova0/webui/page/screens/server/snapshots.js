@@ -43,7 +43,7 @@ function restore(server, snapshot) {
 }
 
 export function Snapshots({ server }) {
-  const state = useData([{ kind: "servers", id: server.id }], () => nova0.list(pathOf(server), "snapshots"));
+  const state = useData(["volumes", { kind: "servers", id: server.id }], () => nova0.list(pathOf(server), "snapshots"));
   const remove = (one) => confirmDelete(t("Delete this snapshot?"), t("{name} is deleted with its volume snapshots. The server's current data is unchanged.", one),
     () => nova0.delete(`${pathOf(server)}/${one.id}`));
   const mayChange = isIdleIn(server, `${SNAPSHOT_STATES} ERROR`);
