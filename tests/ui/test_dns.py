@@ -44,6 +44,16 @@ def test_a_zone_and_its_records_are_created_changed_and_deleted(cloud, visit):
 
 
 @pytest.mark.full
+def test_a_full_name_is_recognized_in_a_zone_with_capital_letters(cloud, visit):
+    zone = cloud.ask("POST", ZONES, {"name": "HomeLab.example.", "email": "hostmaster@example.org"})
+    tab = visit()
+    tab.go(f"dns/{zone['id']}")
+    tab.do("Add a record", {"name": "www.HomeLab.example", "records": "192.0.2.1"})
+    expect(tab.row("www").get_by_role("cell").first).to_have_text("www")
+    tab.do("Delete the zone")
+
+
+@pytest.mark.full
 def test_an_import_shows_its_error_its_warning_and_ten_thousand_records(visit):
     def upload(text):
         file = {"name": "big.zone", "mimeType": "text/plain", "buffer": text.encode()}
