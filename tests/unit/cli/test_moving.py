@@ -76,8 +76,9 @@ def test_a_storage_box_is_drained_and_then_leaves(box):
     one.run("volume", "snapshot", "data", "kept")
     assert "none is enabled" in " ".join(one.run("volume", "migrate", "data", "one", code=1).stderr.split())
     assert one.run("volume", "migrate", "data", "two").stdout.startswith("data is in two@")
-    one.run("undrain", "one")
     one.run("launch", "tiny", "web")
+    one.run("undrain", "one")
+    one.run("migrate", "web", "one")  # The scheduler could choose either host, but two must have only volumes.
     one.run("volume", "attach", "held", "web")
     one.run("rescue", "web")
     first = one.run("drain", "two", code=1)
