@@ -87,10 +87,11 @@ UNIT
         devices="$devices -device piix3-usb-uhci -chardev null,id=usb -device usb-serial,chardev=usb,always-plugged=on,port=1"
     fi
     qemu="qemu-system-x86_64 -cpu max -smp 2"
+    # With two CPUs, the emulator corrupts the machine's state after some minutes of a busy KVM guest.
+    if [ -n "$one_cpu" ]; then qemu="qemu-system-x86_64 -cpu max -smp 1"; fi
     if [ -n "$slow_clock" ]; then
-        # With two CPUs, the emulator corrupts the machine's state after some minutes of a busy KVM guest. At the real
-        # rate, such a guest spends most of its time on timer interrupts, and its services time out. QEMU's own -icount
-        # cannot be used, because the guest's kernel hangs under it.
+        # At the real rate, a large guest spends most of its time on timer interrupts, and its services time out. QEMU's
+        # own -icount cannot be used, because the guest's kernel hangs under it.
         echo '+0 x0.125' > "$root/etc/faketimerc"
         qemu="env LD_PRELOAD=$emulator/faketime/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1"
         qemu="$qemu FAKETIME_DONT_FAKE_MONOTONIC=0 FAKETIME_DISABLE_SHM=1"

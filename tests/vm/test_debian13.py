@@ -95,7 +95,7 @@ def test_a_container_and_a_machine_return_with_their_data_after_a_reboot_and_a_p
         f"scripts/demo --prepare && {INSTALL} lxc e2fsprogs && systemctl mask lxc lxc-net && "
         "nova0 image build tiny --container --output /srv"
     )
-    words = ["--vm", "--before", before, "tests/vm/debian13_reboot.sh"]
+    words = ["--vm", "--one-cpu", "--before", before, "tests/vm/debian13_reboot.sh"]
     assert subprocess.run([FRESH, *words], check=False).returncode == 0
 
 
