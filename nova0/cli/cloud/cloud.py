@@ -256,9 +256,14 @@ def reason(body_text: str | bytes) -> str:
         body = json.loads(body_text)
     except ValueError:
         return ""
-    if isinstance(body, dict) and "faultstring" in body:
-        return str(body["faultstring"])
-    for value in body.values() if isinstance(body, dict) else ():
+    if not isinstance(body, dict):
+        return ""
+    for key in ("faultstring", "message"):
+        if key in body:
+            return str(body[key])
+    for value in body.values():
+        if isinstance(value, list) and value and isinstance(value[0], dict) and value[0].get("detail"):
+            return str(value[0]["detail"])
         if isinstance(value, dict) and value.get("message"):
             return str(value["message"])
         if isinstance(value, str):
