@@ -27,6 +27,7 @@ nav:
       - how-to/postgresql.md
       - how-to/failover.md
       - how-to/standby.md
+      - how-to/alerts.md
       - how-to/cells.md
       - how-to/api-server.md
       - how-to/join.md
@@ -94,6 +95,7 @@ nav:
       - reference/ports-and-files.md
       - reference/input-files.md
       - reference/web-ui.md
+      - reference/alerts.md
       - reference/drivers.md
       - reference/guest-hardware.md
       - reference/server-actions.md

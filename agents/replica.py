@@ -5,14 +5,17 @@ from __future__ import annotations
 import shutil
 from contextlib import suppress
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import msgspec
 from gevent.lock import RLock
 from msgspec.structs import replace
 
+from nova0.mesh.bus import Status
 from nova0.mesh.errors import BadArguments, NotAllowed
 from nova0.mesh.node import Node
 from nova0.mesh.streams.files import FileOffer
+from nova0.mesh.surface import every
 from nova0.mesh.trust.keys import public_of_secret
 from nova0.objects.redundancy import Inheritance, StoreCopy
 from nova0.replica import keys, store_copy
@@ -22,6 +25,9 @@ from nova0.rpcapi.replication import ControllerAPI, DataFilesAPI, ReplicaAPI
 from nova0.system import clock
 from nova0.system.clock import Moment
 from nova0.system.threads import offload
+
+if TYPE_CHECKING:
+    from nova0.replica.controller_watch import ControllerWatch
 
 
 class _DataFiles(DataFilesAPI):
@@ -63,6 +69,7 @@ class ReplicaAgent(_DataFiles, ReplicaAPI):
     def __init__(self, node: Node, state_dir: Path) -> None:
         self._files, self._lock = store_copy.Files(state_dir), RLock()
         self._confirmed: tuple[int, Moment, int] | None = None  # The mark, its time, and the number of missing files.
+        self._watch: ControllerWatch | None = None
         super().__init__(node, self._files.root)
 
     def status(self) -> StoreCopy:
@@ -90,6 +97,9 @@ class ReplicaAgent(_DataFiles, ReplicaAPI):
 
     def discard(self) -> None:
         with self._lock, suppress(FileNotFoundError):
+            if self._watch:
+                self._watch.alerter.stop()
+                self._watch = None
             self._files.forget()
             offload(shutil.rmtree, self._files.root)
 
@@ -120,6 +130,22 @@ class ReplicaAgent(_DataFiles, ReplicaAPI):
 
     def confirm(self, mark: int, age_s: float, missing_files: int) -> None:
         self._confirmed = mark, _ago(age_s), missing_files
+
+    @every(15)
+    def watch_controller(self) -> str:
+        """Send an alert if this machine is the standby and loses its controller."""
+        with self._lock:
+            if (record := self._files.read()) is None:
+                return "off"
+            node = f"{record.controller}/controller"
+            status = next((one.status for one in self._node.members() if one.node == node), Status.UNKNOWN)
+            if self._watch is None and (status is not Status.UP or self._files.alerts.exists()):
+                from nova0.replica.controller_watch import ControllerWatch  # Other machines need none of this code.
+
+                self._watch = ControllerWatch(self._node.host, self._files)
+            if self._watch and not (status is Status.UP and self._watch.alerter.is_idle):
+                self._watch.update(record, status)
+            return f"the controller is {status}"
 
     def _record(self, controller: str) -> Record:
         if (record := self._files.read()) is None or record.controller != controller:

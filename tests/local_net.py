@@ -65,6 +65,7 @@ class LocalBus(Bus):
         self.net, self.host, self.node, self.roles = net, host, f"{host}/{process}", roles
         self.status, self.detail = Status.UNKNOWN, ""
         self.dispatcher = dispatch.Dispatcher(self.node)
+        self.tasks = self.dispatcher.watched
         self.streams = Service(self.node)
         self._member_callbacks: list[Callable[[Member, Status], None]] = []
         self._gap_callbacks: list[Callable[[str, str], None]] = []

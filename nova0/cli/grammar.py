@@ -10,7 +10,7 @@ Words = tuple[str, ...]
 
 NOUNS = """
     server snapshot image volume network balancer dns flavor profile share backup backup-plan vpn cert host baremetal
-    agent controller guest cell class operation operator sso sso-rule ldap addon
+    agent controller guest cell class operation operator sso sso-rule ldap addon alert
 """.split()  # noqa: SIM905
 SYNONYMS = {"create": "add", "add": "create", "delete": "rm", "rm": "delete", "list": "ls"}
 _SERVER_VERBS = "show rename copy start stop restart resize rebuild migrate rescue unrescue shelve unshelve expire"
@@ -36,6 +36,7 @@ _ALIASES = {
 }
 ALIASES = {tuple(alias.split()): tuple(command.split()) for alias, command in _ALIASES.items()}
 _OTHER_TOOLS = {  # Users of other tools try the words on the right.
+    "alert": ("notification", "notify", "webhook"),
     "balancer": ("loadbalancer", "load-balancer", "lb"),
     "copy": ("clone",),
     "cp": ("file", "push", "pull", "scp"),

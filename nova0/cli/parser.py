@@ -51,6 +51,7 @@ GROUPS = {  # `nova0 help` shows the commands in this order.
 ABOUT = {  # verbs that are nothing without a second word
     "addon": "Manage optional services, such as Heat",
     "agent": "Inspect the agents of the cluster, or run one",
+    "alert": "Send messages when something fails",
     "aws": "Configure AWS clients and S3 quotas",
     "balancer": "Manage load balancers",
     "baremetal": "Manage bare-metal nodes",

@@ -84,7 +84,7 @@ class Controller:
         self.scheduler = Scheduler(store, self.liveness)
         self.networks = NetworkTeller(store, bus)
         self.lan_names = lan_names.Publisher(
-            store, self.liveness, lambda to: bus.stub(NetworkAPI).lan_names_changed(to)
+            store, self.liveness, lambda to: bus.stub(NetworkAPI).lan_names_changed(to), bus.tasks
         )
         self.context = OperationContext(
             store=store,
@@ -101,10 +101,10 @@ class Controller:
         self.publisher = Publisher(store, bus)
         self.removals = Removals(self.context)
         self.auto_evacuation = AutoEvacuation(self.context)
-        self.upkeep = Upkeep(store, state_dir)
+        self.upkeep = Upkeep(store, state_dir, bus.tasks)
         self._shutdowns = shutdowns.Recorder(self.store, self.liveness)
-        self.image_cleaner = Cleaner(store, state_dir)
-        self.cells = Monitor(store, state_dir)
+        self.image_cleaner = Cleaner(store, state_dir, bus.tasks)
+        self.cells = Monitor(store, state_dir, bus.tasks)
         self.metrics = ServerMetrics(store, bus, self.liveness.alive)
         self.services = self.context.services = Services(
             store=store,
@@ -246,9 +246,10 @@ class NetworkTeller:
             ids, router_ids, self._waiting, self._routers = self._waiting, self._routers, set(), set()
             servers, self._servers = self._servers, set()
             try:
-                for router_id in router_ids:
-                    ids.update(self._cast_router(router_id))
-                self._cast_changes(ids | self._take_grown(servers))
+                with self._bus.tasks.run("announce changed networks"):
+                    for router_id in router_ids:
+                        ids.update(self._cast_router(router_id))
+                    self._cast_changes(ids | self._take_grown(servers))
             except Exception:
                 log.exception("notifying hosts of changed networks failed; they will notice at their next audit")
 

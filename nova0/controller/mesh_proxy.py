@@ -30,6 +30,8 @@ class MeshProxy:
         self._node = node
         self._at_work = 0
         self.redundancy: Callable[[], Redundancy] = Redundancy
+        self.store_problem: Callable[[], str] = str
+        self.task_problems = node.tasks.problems
 
     def call(
         self,

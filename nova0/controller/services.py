@@ -99,6 +99,14 @@ class Mesh(Protocol):
     def redundancy(self) -> Callable[[], Redundancy]:
         """A function that returns the state of the other controllers and of the standby."""
 
+    @property
+    def task_problems(self) -> Callable[[], list[str]]:
+        """A function that describes the controller's background tasks that need an administrator."""
+
+    @property
+    def store_problem(self) -> Callable[[], str]:
+        """A function that returns why the controller process cannot write to the database, or ""."""
+
     def members(self) -> list[dict[str, Any]]:
         """mesh.bus.Member in plain values, this node's first."""
 

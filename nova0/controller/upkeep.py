@@ -17,6 +17,7 @@ from nova0.controller.db.store import Store
 from nova0.controller.notifications import outbox
 from nova0.controller.specs import registry
 from nova0.controller.specs.model import Every, ServiceSpec
+from nova0.system.tasks import RUN_LIMIT_S, Tasks
 
 log = logging.getLogger(__name__)
 DAY_S = 86_400.0
@@ -39,8 +40,8 @@ declare(
 
 
 class Upkeep:
-    def __init__(self, store: Store, state_dir: Path) -> None:
-        self._store, self._state_dir = store, state_dir
+    def __init__(self, store: Store, state_dir: Path, tasks: Tasks | None = None) -> None:
+        self._store, self._state_dir, self._tasks = store, state_dir, tasks or Tasks()
         self.clock = SlowClock()
         self._greenlets: list[gevent.Greenlet] = []
 
@@ -70,9 +71,10 @@ class Upkeep:
     def _run(self, spec: ServiceSpec, task: Every) -> None:
         """Run a task unless its service is unused. A failure is logged, and affects no other task."""
         try:
-            has_files = any((self._state_dir / data.directory.path).exists() for data in spec.data)
-            if has_files or self._store.read(lambda: hooks.is_used(spec)):
-                registry.resolve(task.function)(self._store, self._state_dir)
+            with self._tasks.run(task.function.replace(":", "."), max(task.seconds, RUN_LIMIT_S)):
+                has_files = any((self._state_dir / data.directory.path).exists() for data in spec.data)
+                if has_files or self._store.read(lambda: hooks.is_used(spec)):
+                    registry.resolve(task.function)(self._store, self._state_dir)
         except Exception:
             log.exception("the periodic task %s failed; retrying in %g s", task.function, task.seconds)
 
@@ -102,8 +104,9 @@ class Upkeep:
     def _keep(self) -> None:
         while True:
             try:
-                if self._store.write(self._is_due):
-                    self._maintain()
+                with self._tasks.run("maintain the database", EVERY_S):
+                    if self._store.write(self._is_due):
+                        self._maintain()
             except Exception:
                 log.exception("database maintenance failed; retrying in an hour")
             gevent.sleep(EVERY_S)

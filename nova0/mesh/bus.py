@@ -13,6 +13,7 @@ from nova0.mesh.compat import BusAliases
 from nova0.mesh.follow import Follower, Snapshot
 from nova0.mesh.members import Caller, Member, Status
 from nova0.mesh.surface import Role, Surface
+from nova0.system.tasks import Tasks
 
 if TYPE_CHECKING:
     from nova0.mesh.streams.stream import Stream, StreamHandler
@@ -26,6 +27,7 @@ class Bus(BusAliases, Protocol):
     """Send and receive. Blocking methods block only the calling greenlet."""
 
     host: str
+    tasks: Tasks  # It watches the agents' periodic tasks, and the other background work of this node.
 
     def serve(self, agent: Surface) -> None:
         """Answer this agent's methods, hear its casts, run its timers. Before or after `start`. Raises NotAllowed,

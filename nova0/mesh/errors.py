@@ -72,6 +72,8 @@ class CallTimeout(MeshError):
 class Unreachable(MeshError):
     """There is no such peer now, or the link to it is down: the call was not started there."""
 
+    is_outage = True  # See nova0.system.tasks.
+
 
 @wire_error
 class Busy(MeshError):

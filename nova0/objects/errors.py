@@ -47,6 +47,8 @@ class ControllerUnavailable(MeshError):
     """The controller's store takes no writes now (its disk is full), or it is busy with the same request; nothing was
     done: ask again later."""
 
+    is_outage = True  # See nova0.system.tasks.
+
 
 @wire_error
 class NotSupported(MeshError):

@@ -60,6 +60,7 @@ class Problem(Struct, frozen=True):
     host: str
     what: str
     remedy: str
+    is_transfer: bool = False  # A large file may be on its way.
 
 
 class Redundancy(Struct, frozen=True, kw_only=True):
@@ -79,13 +80,14 @@ class Redundancy(Struct, frozen=True, kw_only=True):
         ]
         remedy = "wait for the transfer, or check its free space and the leader's log"
         found += [
-            Problem(one.host, "the controller lacks data files", remedy)
+            Problem(one.host, "the controller lacks data files", remedy, is_transfer=True)
             for one in self.controllers
             if one.state in ("up", "suspect") and not one.complete
         ]
         if (standby := self.standby) and (standby.age_s is None or standby.age_s > MAX_STANDBY_AGE_S):
             age = "is not complete" if standby.age_s is None else f"is {standby.age_s:.0f} s old"
-            found.append(Problem(standby.host, f"the standby's copy {age}", standby.error or "wait for the transfer"))
+            remedy = standby.error or "wait for the transfer"
+            found.append(Problem(standby.host, f"the standby's copy {age}", remedy, is_transfer=not standby.error))
         elif standby and standby.error:
             found.append(Problem(standby.host, "the standby's copy is not complete", standby.error))
         elif standby and standby.missing_files:

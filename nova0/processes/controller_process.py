@@ -19,11 +19,13 @@ from nova0.agents.redundancy import RedundancyAgent
 from nova0.config import CONF
 from nova0.controller import assembly
 from nova0.controller.acme.renewer import Renewer
+from nova0.controller.alerts.monitor import Monitor
 from nova0.controller.api import application
 from nova0.controller.api.application import WsgiApp
 from nova0.controller.api.guest_requests import GuestRequests
 from nova0.controller.api.http import server
 from nova0.controller.assembly import Controller
+from nova0.controller.compute import backup_health
 from nova0.controller.compute.flavors import seed_flavors
 from nova0.controller.data_files import pins
 from nova0.controller.db import facts, witness
@@ -84,6 +86,8 @@ class ControllerProcess:
         if self._epoch:
             self.controller.take_over()
         self.controller.services.mesh = self.mesh_proxy = MeshProxy(self.node)
+        self.mesh_proxy.store_problem = lambda: self.store.unavailable
+        self._monitor = Monitor(self.controller.services, self.node.host, self.node.tasks)
         self._standby = Sender(self.store, self.node, state_dir, inheritance) if self.witness.in_file else None
         conductor = ConductorAgent(self.controller)
         conductor.admit_aws_request = GuestRequests(self.controller.services).admit
@@ -93,7 +97,7 @@ class ControllerProcess:
         self.node.serve_locally(HealthAgent(self.controller.services))
         self._renewer = Renewer(self.controller.services, self.node, CertificateAgent(state_dir))
         self.node.serve_locally(TlsAgent(self.controller.services, self._renewer))
-        self.node.this.counts.more_families = partial(issues.families, self.controller.services)
+        self.node.this.counts.more_families = partial(issues.families, self.controller.services, backup_health.families)
         stubs = partial(self.node.stub, ComputeAPI), partial(self.node.stub, VolumeAPI)
         self.node.serve_locally(CaptureAgent(StoreCatalog(self.controller.context), *stubs))
         self.node.lead(store_facts.store_id, self.store.commit_mark, self._epoch)
@@ -147,12 +151,13 @@ class ControllerProcess:
                 places=places,
                 epoch=self._lease_epoch,
             )
-            self.pool = Pool(services, listeners, settings)
+            self.pool = Pool(services, listeners, settings, self.node.tasks)
         if not options.api_workers:
             self.server = api_ports.serve(self.app, places, listeners, services.acme_file)
         self.node.start()
         self.controller.start()
         self._renewer.start()
+        self._monitor.start()
         if self.pool:
             self.pool.start()
         if self._standby:
@@ -169,6 +174,7 @@ class ControllerProcess:
         return facts_of(self.node, self.note)
 
     def stop(self) -> None:
+        self._monitor.stop()
         self._addons.stop()
         self._renewer.stop()
         if self._standby:

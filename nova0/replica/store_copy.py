@@ -43,6 +43,7 @@ def block_hashes(path: Path) -> bytes:
 class Files:
     def __init__(self, state_dir: Path) -> None:
         self.root = state_dir / DIRECTORY
+        self.alerts = self.root / "alerts.json"  # It exists once the standby has lost its controller.
 
     def read(self) -> Record | None:
         """Return None if this machine is not a standby. Raises msgspec.DecodeError if the record is damaged."""

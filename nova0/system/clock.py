@@ -84,3 +84,8 @@ def jumped_s(then: Moment) -> float:
 
 def _same_run(then: Moment, now: Moment) -> bool:
     return bool(now.boot) and then.boot == now.boot
+
+
+def utc_minute(seconds: float) -> str:
+    """Return a Unix time for a message, such as 2027-01-02 14:30 UTC."""
+    return time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(seconds))

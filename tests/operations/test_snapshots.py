@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from nova0.controller.compute import backup_health
 from nova0.controller.image import catalogue
 from nova0.host.operations import disks
 from nova0.mesh.errors import StreamBroken
@@ -155,6 +156,33 @@ def test_a_copy_that_would_fill_its_host_is_not_begun(world, monkeypatch):
     asked = world.act(server, "createImage", {"name": "large"})
     assert world.rested(server)["status"] == "ACTIVE"
     assert re.search("export: lab1: .*not enough space for a copy: free space", world.outcome(asked)[1])
+
+
+def test_a_plan_is_a_health_issue_from_a_failure_to_the_next_success_and_while_it_is_overdue(
+    world, option, monkeypatch
+):
+    server, body = world.boot(), {"period": "daily", "rotation": 1}
+    world.request("POST", "/nova0/v1/backup-plans", {"backup_plan": body | {"server_id": server}})
+    monkeypatch.setattr(backup_health, "CATCH_UP_S", 0)
+
+    def issues():
+        return [one.what for one in backup_health.issues(world.services)]
+
+    option("fail", {"export_disk": "*"}, "fake")
+    world.conductor.run_backup_plans()
+    world.wait_idle()
+    [failure] = issues()
+    assert server in failure and "failed at export" in failure
+    option("fail", {}, "fake")
+    world.later(3600)
+    with world.conductor.controller.engine.paused():
+        world.conductor.run_backup_plans()
+        assert issues() == [failure]
+    world.wait_idle()
+    world.later(29 * 3600)
+    assert issues() == []
+    world.later(2 * 3600)
+    assert [one.endswith("is overdue") for one in issues()] == [True]
 
 
 def test_a_weekly_plan_of_one_server(world):

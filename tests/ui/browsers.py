@@ -23,6 +23,7 @@ ADMIN_SCREENS = (
     "external",
     "mesh",
     "doctor",
+    "alerts",
     "events",
     "projects",
     "users",

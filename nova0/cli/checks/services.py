@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from nova0.cli.checks import redundancy
 from nova0.drivers.findings import OK, WARNING, Finding, Look
 from nova0.mesh import local_client
 from nova0.mesh.errors import MeshError
 from nova0.objects.fields import one_line
+from nova0.system.clock import utc_minute
 
 
 def check(look: Look) -> list[Finding]:
@@ -24,7 +27,14 @@ def check(look: Look) -> list[Finding]:
             what = f"the controller did not report its health issues: {error.message}"
             return [Finding("services", WARNING, what, "see its log, or restart it if nova0 was upgraded")]
     return [
-        Finding(name, WARNING, one_line(f"{one['host']}: {one['what']}"), one_line(one["remedy"]))
+        Finding(name, WARNING, _describe(one), one_line(one["remedy"]))
         for name, issues in found.items()
         for one in issues
     ]
+
+
+def _describe(issue: dict[str, Any]) -> str:
+    has_time = issue.get("since") and "(since " not in issue["what"]
+    return one_line(
+        f"{issue['host']}: {issue['what']}" + (f" (since {utc_minute(issue['since'])})" if has_time else "")
+    )

@@ -93,10 +93,13 @@ class Renewer:
             self._wake.clear()
             delay_s = POLL_INTERVAL_S
             try:
-                with self._lock:
+                # Other health checks report the two suppressed errors.
+                with (
+                    self._lock,
+                    self._bus.tasks.run("renew the ACME certificate", limit_s=3600),
+                    suppress(AcmeError, StoreUnavailable),
+                ):
                     delay_s = self._poll()
-            except (AcmeError, StoreUnavailable) as error:
-                LOG.debug("cannot read or write the ACME state: %s", error)  # Both are reported elsewhere.
             except Exception:
                 LOG.exception("the check of the ACME certificate failed; retrying in %g s", delay_s)
             self._wake.wait(delay_s)

@@ -2,7 +2,7 @@
 volume and of each volume of its servers whose root is one.
 
 A plan's `runs` hold for each of these when it was last tried (`at` by the steady clock, `time` for show), and the
-`operation` that was begun or the `error` that refused it.
+`operation` that was begun or the `error` that refused it. `before` is the outcome of the runs before that one.
 """
 
 from __future__ import annotations
@@ -51,6 +51,16 @@ def error_of(run: dict[str, Any], for_admin: bool = False) -> str | None:
     return operation.error if operation else run.get("error")
 
 
+def outcome(run: dict[str, Any] | None) -> dict[str, Any]:
+    """Return, in a transaction, the time of the last run that `succeeded`, and the `failure` of any later one."""
+    before: dict[str, Any] = (run or {}).get("before", {"succeeded": 0.0, "failure": None})
+    operation = OperationRow.one("uuid", (run or {}).get("operation", ""))
+    if run is None or (operation and operation.state in UNFINISHED):
+        return before
+    error = error_of(run, for_admin=True)
+    return {"succeeded": before["succeeded"] if error else run["time"], "failure": error}
+
+
 def _run(plan_id: str, moment: float) -> int:
     plan = BackupPlanRow.one("id", plan_id)
     if plan is None:
@@ -81,7 +91,7 @@ def _run(plan_id: str, moment: float) -> int:
     for id in due:
         copies = plan.makes == "backup" or isinstance(meant[id], InstanceRow)
         if room > 0 or not copies:
-            begun[id] = _begin(plan, meant[id]) | {"at": moment, "time": now()}
+            begun[id] = _begin(plan, meant[id]) | {"at": moment, "time": now(), "before": outcome(runs.get(id))}
             room -= copies
     if runs | begun != plan.runs:
         BackupPlanRow.change({"id": plan.id}, runs=runs | begun)

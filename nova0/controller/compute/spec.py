@@ -4,6 +4,7 @@ from nova0.controller.specs.model import (
     Api,
     Catalog,
     Cells,
+    Check,
     Dependent,
     Events,
     Expiry,
@@ -91,6 +92,7 @@ SPEC = ServiceSpec(
         Events("profiles"),
         Events("shares"),
     ),
+    checks=(Check("backup_plans", "compute.backup_health:issues"),),
     cells=Cells.COPIED,
     parent_paths=("/v2/servers/", "/v2.1/servers/", "/nova0/v1/servers/", "/nova0/v1/tunnel/", "/nova0/v1/bandwidth/"),
     omitted=(

@@ -20,6 +20,7 @@ from nova0.controller.db.store import Store
 from nova0.controller.errors import ApiError
 from nova0.controller.servers import server_actions
 from nova0.objects.states import TaskState, VmState
+from nova0.system.tasks import note_failure
 
 log = logging.getLogger(__name__)
 
@@ -91,5 +92,6 @@ def each(store: Store, table: Any, due: Any, act: Callable[[Any], Any]) -> str:
             store.write(partial(closure, uuid))
         except (ApiError, msgspec.ValidationError) as error:
             refused += 1
+            note_failure(error)
             log.warning("skipping %s: %s", uuid, error)
     return f"{len(uuids)} due" + (f", {refused} refused: see the log" if refused else "")

@@ -103,17 +103,18 @@ class Engine:
             self._wakeup.clear()
             calm = False
             try:
-                if idle and self.context.store.read(_all_ended):
-                    calm = True
-                    continue
-                if self._under_way and time.monotonic() - renewed > LEASE_S / 3:
-                    renewed = time.monotonic()
-                    self.context.store.write(self._renew)
-                if self._under_way and time.monotonic() - checked > LOOK_S / 2:
-                    checked = time.monotonic()
-                    self._interrupt_ended()
-                self._take_up(self.context.store.read_short(self._due))
-                calm = not self._under_way and self.context.store.read_short(_all_ended)
+                with self.context.bus.tasks.run("start operations"):
+                    if idle and self.context.store.read(_all_ended):
+                        calm = True
+                        continue
+                    if self._under_way and time.monotonic() - renewed > LEASE_S / 3:
+                        renewed = time.monotonic()
+                        self.context.store.write(self._renew)
+                    if self._under_way and time.monotonic() - checked > LOOK_S / 2:
+                        checked = time.monotonic()
+                        self._interrupt_ended()
+                    self._take_up(self.context.store.read_short(self._due))
+                    calm = not self._under_way and self.context.store.read_short(_all_ended)
             except StoreUnavailable:  # the store has logged it, and says when it takes writes again
                 gevent.sleep(LOOK_S)
             except Exception:

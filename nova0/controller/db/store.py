@@ -43,6 +43,7 @@ class StoreUnavailable(Exception):
     everybody and names no path; `full`: a disk of the controller's that takes no more is why."""
 
     kind: ClassVar[str] = "ControllerUnavailable"  # as which it crosses the mesh (nova0.objects.errors)
+    is_outage = True  # See nova0.system.tasks.
 
     def __init__(self, what: str, remedy: str, *, full: bool = True) -> None:
         self.message = (
@@ -178,7 +179,7 @@ class Store(ABC):
         self._postponed = Slots(2)  # A project gets one of these slots.
         self._mark = 0
         self._closed = False
-        self._trouble = ""  # what was last logged of a store that takes nothing
+        self.unavailable = ""  # This says why the last transaction was refused, until a write succeeds.
         self._connections = [writing, *reading]
         self._writer = Worker("store", partial(self._batch, writing, self._commit), self.writes_together)
         self._readers = {  # -> closures that wait for it
@@ -263,7 +264,7 @@ class Store(ABC):
         if self._closed:
             return
         self._closed = True
-        if hasattr(self, "clock") and not self._trouble:
+        if hasattr(self, "clock") and not self.unavailable:
             with contextlib.suppress(peewee.PeeweeException, StoreUnavailable):  # the next start reckons the time
                 self.maintain(self._end)
         for worker, connection in reversed(list(zip([self._writer, *self._readers], self._connections, strict=True))):
@@ -345,9 +346,9 @@ class Store(ABC):
         if mark is not None:
             self.reached(mark)
             callbacks += self._after
-            if self._trouble:
+            if self.unavailable:
                 log.warning("the database is writable again")
-                self._trouble = ""
+                self.unavailable = ""
         for callback in callbacks:
             try:
                 callback()
@@ -355,7 +356,7 @@ class Store(ABC):
                 log.exception("a post-commit callback failed; the transaction remains committed")
 
     def _logged(self, error: BaseException) -> BaseException:
-        if isinstance(error, StoreUnavailable) and error.message != self._trouble:
-            self._trouble = error.message
+        if isinstance(error, StoreUnavailable) and str(error) != self.unavailable:
+            self.unavailable = str(error)
             log.error("the database is not writable: %s; operations in progress will wait until it recovers", error)
         return error

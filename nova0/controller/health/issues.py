@@ -2,13 +2,20 @@
 
 from __future__ import annotations
 
+import hashlib
 import logging
+import re
+from collections import Counter
 from collections.abc import Callable
+from contextlib import suppress
 
 import gevent
 import msgspec
+from msgspec.structs import replace
 
+from nova0.alerting.tracker import Record
 from nova0.controller import hooks
+from nova0.controller.db.operation_tables import FactRow
 from nova0.controller.db.store import StoreDamaged, StoreUnavailable
 from nova0.controller.services import Services
 from nova0.controller.specs import registry
@@ -17,35 +24,64 @@ from nova0.metrics import Family, Sample, gauge
 
 LOG = logging.getLogger(__name__)
 METRICS_TIMEOUT_S = 2.0
+RECORDS_FACT = "health_issues"
 
 
 class Issue(msgspec.Struct, frozen=True):
-    """A condition that needs an administrator. `host` is a host or another place, such as "cell east"."""
+    """A condition that needs an administrator. `host` is a host or another place, such as "cell east".
+
+    In `what`, only numbers and the text from the first comma, colon or parenthesis on may change while it lasts.
+    """
 
     host: str
     what: str
     remedy: str
     server: str = ""
+    is_expected: bool = False  # It usually ends by itself, so its alert waits longer.
+    since: float | None = None  # `find` sets this Unix time once the monitor has seen the issue.
 
 
 def find(services: Services, wanted: Callable[[Check], bool] = lambda check: True) -> dict[str, list[Issue]]:
     """Return the issues by the name of their check. An unused service has none, and a check that fails is an issue."""
     used = {spec.name for spec in hooks.used_specs(services.store)}
-    return {
+    found = {
         check.name: _run(services, check) if spec.name in used else []
         for spec in registry.specs()
         for check in filter(wanted, spec.checks)
     }
+    known = services.store.read(records) if any(found.values()) else {}
+    since = {id: one.item.since for id, one in known.items() if one.is_present or one.is_announced}
+    return {
+        name: [replace(one, since=since.get(id)) for id, one in zip(identities(name, some), some, strict=True)]
+        for name, some in found.items()
+    }
 
 
-def families(services: Services) -> list[Family]:
-    """Return the metric of the issues. It has no samples if the database does not answer in time."""
-    try:
-        found = gevent.with_timeout(METRICS_TIMEOUT_S, find, services, timeout_value={})
-    except (StoreUnavailable, StoreDamaged):
-        found = {}
+def identities(check: str, found: list[Issue]) -> list[str]:
+    """Return an ID for each issue of a check, which stays the same while the issue lasts."""
+    seen, ids = Counter[tuple[str, ...]](), []
+    for one in found:
+        words = re.split(r"[,:(]", one.what, maxsplit=1)[0].split()
+        key = (check, one.host, one.server, *(word for word in words if not word.replace(".", "").isdigit()))
+        seen[key] += 1
+        ids.append(hashlib.sha256(repr((key, seen[key])).encode()).hexdigest()[:16])
+    return ids
+
+
+def records() -> dict[str, Record]:
+    """Return the issues that the monitor follows. Call this inside a transaction."""
+    row = FactRow.one("name", RECORDS_FACT)
+    return msgspec.convert(row.value, dict[str, Record]) if row else {}
+
+
+def families(services: Services, more: Callable[[Services], list[Family]] = lambda services: []) -> list[Family]:
+    """Return the metric of the issues, and `more`. There are no samples if the database does not answer in time."""
+    found: dict[str, list[Issue]] = {}
+    others: list[Family] = []
+    with suppress(StoreUnavailable), gevent.Timeout(METRICS_TIMEOUT_S, False):
+        found, others = find(services), more(services)
     samples = [Sample({"check": name}, len(issues)) for name, issues in found.items()]
-    return [gauge("nova0_health_issues", "Current health issues by check.", *samples)]
+    return [gauge("nova0_health_issues", "Current health issues by check.", *samples), *others]
 
 
 def _run(services: Services, check: Check) -> list[Issue]:

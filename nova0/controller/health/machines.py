@@ -17,6 +17,7 @@ from nova0.objects.host import INCOMPATIBLE_VERSION, Trouble
 from nova0.system import clock
 
 BOOT_GRACE_S = 120.0  # After the controller's start, a host has this long to appear.
+RETURN_WITHIN_S = 1800.0  # A host that was shut down with servers or volumes has this long to come back.
 _LOAD = """
     SELECT (SELECT count(*) FROM instance WHERE host = ? AND deleted_at IS NULL),
         (SELECT count(*) FROM volume WHERE host = ?)
@@ -33,24 +34,31 @@ def incompatible(services: Services) -> list[Issue]:
 
 
 def unreachable(services: Services) -> list[Issue]:
-    """Return an issue for each host that has failed, and for each fenced host that still has servers or volumes."""
+    """Return an issue for each host that has failed, or that has servers or volumes and is fenced or stays off."""
     statuses = {one.host: one for one in services.hosts.all()}
-    has_waited = clock.uptime_s() > BOOT_GRACE_S
 
     def has_failed(host: str) -> bool:
         status = statuses[host].status if host in statuses else Status.UNKNOWN
-        return status == Status.DOWN or (status == Status.UNKNOWN and has_waited)
+        return status == Status.DOWN or (status == Status.UNKNOWN and clock.uptime_s() > BOOT_GRACE_S)
+
+    def stays_off(host: str) -> bool:
+        age_s = statuses[host].age_s if host in statuses else None
+        return (clock.uptime_s() if age_s is None else age_s) > RETURN_WITHIN_S
 
     def transaction() -> list[Issue]:
         found, stopped = [], shutdowns.recorded()
         for row in HostRow.where("TRUE ORDER BY host", names=("host", "disabled", "forced_down")):
-            if not row.forced_down and (row.disabled or row.host in stopped or not has_failed(row.host)):
+            is_away = stays_off(row.host) if row.host in stopped else has_failed(row.host)
+            if not row.forced_down and (row.disabled or not is_away):
                 continue
             [(servers, volumes)] = DATABASE.rows(_LOAD, (row.host, row.host))
             load = f"{servers} server{'s' * (servers != 1)} and {volumes} volume{'s' * (volumes != 1)}"
-            if not row.forced_down:
+            if not row.forced_down and row.host not in stopped:
                 remedy = f"start it and its nova0; if it is lost, power it off and run `nova0 fence {row.host}`"
                 found.append(Issue(row.host, f"the host is down, with {load}", remedy))
+            elif not row.forced_down and (servers or volumes):
+                remedy = f"start it, or run `openstack compute service set --disable {row.host} nova-compute`"
+                found.append(Issue(row.host, f"the host has not returned from its shutdown, with {load}", remedy))
             elif servers or volumes:
                 remedy = "evacuate or restore them (docs/how-to/restore.md), delete them, or bring the host back"
                 found.append(Issue(row.host, f"the host is fenced, but still has {load}", remedy))
@@ -59,10 +67,19 @@ def unreachable(services: Services) -> list[Issue]:
     return services.store.read(transaction)
 
 
+def awaits_hosts(services: Services) -> bool:
+    """Return whether the controller has just started and has not heard from every host yet."""
+    if clock.uptime_s() > BOOT_GRACE_S:
+        return False
+    heard = {one.host for one in services.hosts.all() if one.status != Status.UNKNOWN}
+    rows = services.store.read(lambda: HostRow.where("NOT disabled AND NOT forced_down", names=("host",)))
+    return any(row.host not in heard for row in rows)
+
+
 def redundancy(services: Services) -> list[Issue]:
     """Return the conditions that reduce the protection against the loss of a controller."""
     problems = services.mesh.redundancy().problems() if services.mesh else []
-    return [Issue(one.host, one.what, one.remedy) for one in problems]
+    return [Issue(one.host, one.what, one.remedy, is_expected=one.is_transfer) for one in problems]
 
 
 def reported(services: Services) -> list[Issue]:

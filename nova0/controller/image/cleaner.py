@@ -12,6 +12,7 @@ from gevent.lock import RLock
 from nova0.controller.db.store import Store, Topic
 from nova0.controller.hooks import Hook
 from nova0.controller.image import cache, catalogue, copies, imports
+from nova0.system.tasks import Tasks
 from nova0.system.threads import Mailbox, offload
 
 LOG = logging.getLogger(__name__)
@@ -23,8 +24,8 @@ IS_WRITING: Hook[[str], bool] = Hook("is_writing_to_image_store")
 class Cleaner:
     """Runs at the start, after a deletion, and after an API worker has exited."""
 
-    def __init__(self, store: Store, state_dir: Path) -> None:
-        self._store, self._state_dir = store, state_dir
+    def __init__(self, store: Store, state_dir: Path, tasks: Tasks) -> None:
+        self._store, self._state_dir, self._tasks = store, state_dir, tasks
         self.removing = RLock()  # It is held while data is being removed.
         self._wakeup = Event()
         self._mailbox = Mailbox(self._wakeup.set)
@@ -45,7 +46,7 @@ class Cleaner:
             is_woken = self._wakeup.wait(pause_s)
             self._wakeup.clear()
             try:
-                with self.removing:
+                with self.removing, self._tasks.run("remove deleted images", limit_s=3600):
                     if is_woken:
                         catalogue.remove_deleted(self._store, self._state_dir)
                     importing = imports.sweep(self._store, self._state_dir)

@@ -19,6 +19,7 @@ from nova0.controller.db.store import Store
 from nova0.controller.image import cache, catalogue, storage
 from nova0.controller.image.stores import enabled
 from nova0.controller.image.stores.base import ImageStoreFailed, Watch
+from nova0.system.tasks import note_failure
 
 LOG = logging.getLogger(__name__)
 
@@ -101,6 +102,7 @@ def sweep(store: Store, state_dir: Path, is_needed: Callable[[str], bool] = lamb
         except ImageStoreFailed as error:
             LOG.warning("image %s: deleting its data failed and will be retried: %s", row.image_id, error)
             failing.add(row.store)
+            note_failure(error)
     return is_busy, bool(failing)
 
 

@@ -30,6 +30,7 @@ from nova0.controller.network.routing.candidates import Liveness, hosts_on
 from nova0.controller.network.sharing import EVERYBODY
 from nova0.controller.services import Hosts
 from nova0.objects.network.lan_names import MAX_ADDRESSES, MAX_NAMES, LanName, LanNames, LanPlan
+from nova0.system.tasks import Tasks
 from nova0.system.threads import Mailbox
 
 LOG = logging.getLogger(__name__)
@@ -160,8 +161,8 @@ def _exchange(host: str, liveness: Liveness, held: set[LanName], lost: set[LanNa
 class Publisher:
     """Updates the names on the leader, and calls `announce` with the hosts that must answer for them."""
 
-    def __init__(self, store: Store, hosts: Hosts, announce: Callable[[tuple[str, ...]], None]) -> None:
-        self._store, self._hosts, self._announce = store, hosts, announce
+    def __init__(self, store: Store, hosts: Hosts, announce: Callable[[tuple[str, ...]], None], tasks: Tasks) -> None:
+        self._store, self._hosts, self._announce, self._tasks = store, hosts, announce, tasks
         self._wakeup, self._greenlet, self._started_at = Event(), gevent.Greenlet(self._run), time.monotonic()
         self._mailbox = Mailbox(lambda _: self._wakeup.set())
 
@@ -185,12 +186,13 @@ class Publisher:
         while True:
             self._wakeup.clear()
             try:
-                if changed := bool(self._store.read(_updates)):
-                    self._store.write(lambda: [write() for write in _updates()])
-                if changed or time.monotonic() >= audit_at:
-                    audit_at = time.monotonic() + AUDIT_S
-                    if (hosts := self._store.read(partial(_responders, self._liveness()))) or changed:
-                        self._announce(hosts)
+                with self._tasks.run("update the names on the LAN"):
+                    if changed := bool(self._store.read(_updates)):
+                        self._store.write(lambda: [write() for write in _updates()])
+                    if changed or time.monotonic() >= audit_at:
+                        audit_at = time.monotonic() + AUDIT_S
+                        if (hosts := self._store.read(partial(_responders, self._liveness()))) or changed:
+                            self._announce(hosts)
             except StoreUnavailable as error:
                 LOG.debug("the names on the LAN stay as they are: %s", error)
             except Exception:

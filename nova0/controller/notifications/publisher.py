@@ -39,9 +39,10 @@ class Publisher:
             gevent.sleep(GATHER_S)
             self._wakeup.clear()
             try:
-                while rows := self._store.read(partial(outbox.after, last))[0]:
-                    for row in rows:
-                        last = row.id
-                        self._bus.stub(NotificationsAPI).notify(row.id, row.payload)
+                with self._bus.tasks.run("publish notifications"):
+                    while rows := self._store.read(partial(outbox.after, last))[0]:
+                        for row in rows:
+                            last = row.id
+                            self._bus.stub(NotificationsAPI).notify(row.id, row.payload)
             except Exception:
                 log.exception("publishing notifications failed; they are still available over HTTP")

@@ -12,6 +12,8 @@ SPEC = ServiceSpec(
     history=("operation", "outbox"),
     periodic=(Every(3600, "health.data_files:scan"),),
     checks=(
+        Check("database", "health.tasks:database"),
+        Check("tasks", "health.tasks:failing"),
         Check("versions", "health.machines:incompatible"),
         Check("liveness", "health.machines:unreachable"),
         Check("redundancy", "health.machines:redundancy", has_offline_form=True),

@@ -152,9 +152,10 @@ class ComputeHost:
             fetch_routers=lambda: fetch_routers(self.conductor()),
             conductor=self.conductor,
             store_mismatch=self.bus.store_mismatch,
+            tasks=self.bus.tasks,
         )
-        self.balancers = Balancers(self.networks, self.conductor)
-        self.dns_zones = DnsZones(self.networks, self.conductor, s.address)
+        self.balancers = Balancers(self.networks, self.conductor, self.bus.tasks)
+        self.dns_zones = DnsZones(self.networks, self.conductor, s.address, self.bus.tasks)
         self.guests = Guests(
             host=self.host,
             state_dir=s.state_dir,
@@ -202,14 +203,14 @@ class ComputeHost:
             need_fencing=self.self_fence.need_fencing,
         )
         self.driver.on_capacity = lambda: self.tell(self.resources.report)
-        self.upkeep = Upkeep(self.guests, lambda: self.tell(self.resources.report))
+        self.upkeep = Upkeep(self.guests, lambda: self.tell(self.resources.report), self.bus.tasks)
         self.networks.open()
         self.balancers.open()
         self.dns_zones.refresh_soon()
         blocked = network_driver.check_firewall()
-        self.power = PowerWatch(self.guests)
+        self.power = PowerWatch(self.guests, self.bus.tasks)
         self.power.open()
-        self.adoption = Adoption(self.guests, self.resources.report)
+        self.adoption = Adoption(self.guests, self.resources.report, self.bus.tasks)
         self.adoption.open()
         self.upkeep.open()
         self.self_fence.open()
@@ -295,7 +296,9 @@ class ComputeHost:
             entries = []
         drivers = [one.driver(machine) for one in backends(self.host, entries, self.driver.simulated)]
         records = volume_records.Records(s.state_dir, lasting=any(one.name != "fake" for one in drivers))
-        self.volumes = Volumes(machine, drivers, records, self.images.fetch, lambda: self.tell(self.resources.report))
+        self.volumes = Volumes(
+            machine, drivers, records, self.images.fetch, lambda: self.tell(self.resources.report), self.bus.tasks
+        )
         self.volumes.open()
         self.connectors = Connectors(machine)
         self.connectors.open()

@@ -14,6 +14,7 @@ from gevent.event import Event
 from nova0.host.guests.guests import Guests
 from nova0.host.virt.driver import Found
 from nova0.objects.errors import DriverError
+from nova0.system.tasks import Tasks
 from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
@@ -27,8 +28,8 @@ class DiskErrors:
     """`look_after` names a guest that waits. Those that waited before this process are found at `open`. `tell` reports
     to the controller how a guest is."""
 
-    def __init__(self, guests: Guests, tell: Callable[[str], None]) -> None:
-        self._guests, self._tell = guests, tell
+    def __init__(self, guests: Guests, tell: Callable[[str], None], tasks: Tasks) -> None:
+        self._guests, self._tell, self._tasks = guests, tell, tasks
         self._waiting: dict[str, tuple[float, float]] = {}  # uuid -> when it is tried next, and the pause after that
         self._wakeup = Event()
         self._greenlet: gevent.Greenlet | None = None
@@ -48,18 +49,21 @@ class DiskErrors:
         found = False
         while True:
             try:
-                if not found:
-                    for guest in self._guests.driver.found():
-                        if guest.disk_error:
-                            self.look_after(guest.uuid)
-                    found = True
-                room = bool(self._waiting) and offload(shutil.disk_usage, self._guests.directory).free >= ENOUGH_BYTES
-                for uuid in list(self._waiting):
-                    try:
-                        self._look_at(uuid, room)
-                    except DriverError as error:  # of this guest: the others do not wait for it
-                        self._put_off(uuid)
-                        LOG.warning("%s: cannot resume guest %s: %s; retrying", self._guests.host, uuid, error)
+                with self._tasks.run("resume guests after disk errors"):
+                    if not found:
+                        for guest in self._guests.driver.found():
+                            if guest.disk_error:
+                                self.look_after(guest.uuid)
+                        found = True
+                    room = (
+                        bool(self._waiting) and offload(shutil.disk_usage, self._guests.directory).free >= ENOUGH_BYTES
+                    )
+                    for uuid in list(self._waiting):
+                        try:
+                            self._look_at(uuid, room)
+                        except DriverError as error:  # of this guest: the others do not wait for it
+                            self._put_off(uuid)
+                            LOG.warning("%s: cannot resume guest %s: %s; retrying", self._guests.host, uuid, error)
             except Exception as error:  # noqa: BLE001 - told, and tried again: guests wait
                 LOG.warning("%s: checking guests with disk errors failed: %s; retrying", self._guests.host, error)
             if found and not self._waiting:

@@ -13,6 +13,7 @@ from nova0.host.guests.guests import Guests
 from nova0.host.virt.driver import GuestEvent
 from nova0.mesh.errors import MeshError
 from nova0.rpcapi.conductor import ConductorAPI
+from nova0.system.tasks import Tasks
 
 LOG = logging.getLogger(__name__)
 MOST = 1000  # events waiting; beyond it the minute's comparison tells instead
@@ -22,10 +23,10 @@ class PowerWatch:
     """Listens to the driver of `guests`. An event during an operation only wakes that operation, whose
     answer carries the state. A guest that powers itself off is always reported."""
 
-    def __init__(self, guests: Guests) -> None:
+    def __init__(self, guests: Guests, tasks: Tasks) -> None:
         self._guests = guests
         self._waiting: Queue = Queue()
-        self._disk_errors = DiskErrors(guests, self._waiting.put)
+        self._disk_errors = DiskErrors(guests, self._waiting.put, tasks)
         self._greenlet: gevent.Greenlet | None = None
 
     def open(self) -> None:

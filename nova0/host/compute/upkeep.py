@@ -20,6 +20,7 @@ from nova0.objects.host import Trouble
 from nova0.objects.share import USB
 from nova0.objects.states import PowerState
 from nova0.system.clock import until_next
+from nova0.system.tasks import Tasks
 from nova0.system.threads import let_others
 
 LOG = logging.getLogger(__name__)
@@ -29,8 +30,8 @@ LOOK_S = 3.0  # between looks, which ask the kernel for changes and whether file
 class Upkeep:
     """`report` sends the controller this host's state, troubles included."""
 
-    def __init__(self, guests: Guests, report: Callable[[], None]) -> None:
-        self._guests, self._report = guests, report
+    def __init__(self, guests: Guests, report: Callable[[], None], tasks: Tasks) -> None:
+        self._guests, self._report, self._tasks = guests, report, tasks
         self._broken: dict[str, list[str]] = {}  # uuid -> what its guest lacks
         self._addresses = Addresses(guests)
         self._switches = Group()
@@ -48,6 +49,8 @@ class Upkeep:
     def troubles(self) -> list[Trouble]:
         """All that needs a person on this host."""
         found = [*self._guests.driver.troubles(), *self._guests.troubles()]
+        remedy = "see log/host.log in the state directory; fix the cause, or run `nova0 down` and `nova0 up`"
+        found += [Trouble(what=one_line(what), remedy=remedy) for what in self._tasks.problems()]
         for uuid, lacks in self._broken.items():
             remedy = f"openstack server reboot --hard {uuid}"
             found += [Trouble(what=self._about(uuid, lack), remedy=remedy, server=uuid) for lack in lacks]
@@ -165,7 +168,8 @@ class Upkeep:
         while True:
             gevent.sleep(until_next(LOOK_S))
             try:
-                self.look()
+                with self._tasks.run("check networks and guests"):
+                    self.look()
                 failed = ""
             except (NetworkError, DriverError, OSError) as error:
                 if str(error) != failed:

@@ -21,6 +21,7 @@ from nova0.mesh.errors import MeshError, UnknownMethod, Unreachable
 from nova0.objects.errors import NetworkError
 from nova0.objects.network.balancers import BalancerState
 from nova0.rpcapi.conductor import ConductorAPI
+from nova0.system.tasks import Tasks
 
 LOG = logging.getLogger(__name__)
 RETRY_S = 2.0
@@ -33,7 +34,8 @@ UNREADABLE = "The controller cannot read the certificates or settings of this lo
 class Balancers:
     """The synchronization of all load balancers of a host. Without any, it keeps no greenlet running."""
 
-    def __init__(self, networks: Networks, conductor: Callable[[], ConductorAPI]) -> None:
+    def __init__(self, networks: Networks, conductor: Callable[[], ConductorAPI], tasks: Tasks) -> None:
+        self._tasks = tasks
         self._host, self._networks, self._conductor = networks.host, networks, conductor
         self._running: dict[str, tuple[Balancer, Event]] = {}
         self._revisions: dict[str, int] | None = None  # This is None until the controller has answered.
@@ -118,10 +120,11 @@ class Balancers:
         while True:
             wake.clear()
             try:
-                if not self._is_wanted(balancer_id):
-                    self._remove(balancer_id, balancer)
-                    return
-                is_current, failure = self._synchronize(balancer_id, balancer), ""
+                with self._tasks.run(f"update load balancer {balancer_id}"):
+                    if not self._is_wanted(balancer_id):
+                        self._remove(balancer_id, balancer)
+                        return
+                    is_current, failure = self._synchronize(balancer_id, balancer), ""
             except Exception as error:
                 if failure != repr(error):
                     LOG.exception("%s: updating load balancer %s failed; retrying", self._host, balancer_id)

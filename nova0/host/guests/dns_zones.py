@@ -15,6 +15,7 @@ from nova0.mesh.errors import Busy, CallTimeout, MeshError, UnknownMethod, Unrea
 from nova0.objects.errors import ControllerUnavailable, NetworkError
 from nova0.objects.network.dns import MAX_ERROR_LENGTH, DnsPlan, Zone, ZoneReport
 from nova0.rpcapi.conductor import ConductorAPI
+from nova0.system.tasks import Tasks
 
 LOG = logging.getLogger(__name__)
 POLL_INTERVAL_S = 2.0
@@ -24,7 +25,10 @@ OUTDATED_STORE = "A name server has newer data than the controller. An administr
 class DnsZones:
     """The synchronization of a host's DNS zones. Without any zone, it keeps no greenlet running."""
 
-    def __init__(self, networks: Networks, conductor: Callable[[], ConductorAPI], own_address: str) -> None:
+    def __init__(
+        self, networks: Networks, conductor: Callable[[], ConductorAPI], own_address: str, tasks: Tasks
+    ) -> None:
+        self._tasks = tasks
         self._host, self._driver, self._conductor = networks.host, networks.driver, conductor
         self._store_mismatch = networks.store_mismatch
         self._addresses = configured_addresses(self._host, own_address)
@@ -56,9 +60,10 @@ class DnsZones:
             self._wake.wait(POLL_INTERVAL_S)
             self._wake.clear()
             try:
-                if self._serve() or self._needs_plan:
-                    self._needs_plan = False
-                    self._synchronize()
+                with self._tasks.run("update DNS zones"):
+                    if self._serve() or self._needs_plan:
+                        self._needs_plan = False
+                        self._synchronize()
                 failure = ""
             except (UnknownMethod, Unreachable) as error:  # The controller's upgrade or return causes a refresh.
                 LOG.debug("%s: DNS zones stay as they are: %s", self._host, error)

@@ -25,6 +25,7 @@ from nova0.objects.network.routers import RouterView
 from nova0.objects.network.topology import NetworkPiece, NetworkView, Port, whole
 from nova0.rpcapi.conductor import ConductorAPI
 from nova0.system import atomic_file
+from nova0.system.tasks import Tasks
 
 LOG = logging.getLogger(__name__)
 RETRY_S = (1.0, 30.0)  # first and longest pause between attempts that fail
@@ -94,7 +95,9 @@ class Networks:
         fetch_routers: Callable[[], list[RouterView]] = list,
         conductor: Callable[[], ConductorAPI] | None = None,
         store_mismatch: Callable[[], str] = lambda: "",
+        tasks: Tasks | None = None,
     ) -> None:
+        self._tasks = tasks or Tasks()
         self._conductor, self._asking, self.store_mismatch = conductor, RLock(), store_mismatch
         self.peers_wanted = self.vpns_wanted = True  # with the next refresh: they change seldom, networks often
         self._leased = Event()
@@ -333,7 +336,7 @@ class Networks:
             gevent.sleep(TOGETHER_S)
             self._members_changed.clear()
             try:
-                with self._lock:
+                with self._lock, self._tasks.run("block guest traffic to the hosts"):
                     self.driver.shield(self._members() if self._members else frozenset())
             except (NetworkError, OSError) as error:
                 LOG.error("%s: cannot block guest traffic to the cluster's hosts: %s; retrying", self.host, error)
@@ -345,7 +348,9 @@ class Networks:
         while True:
             self._electing.clear()
             try:
-                if self.driver.elect():
+                with self._tasks.run("elect the hosts of external addresses"):
+                    is_electing = self.driver.elect()
+                if is_electing:
                     gevent.sleep(ELECT_S)
                 else:
                     self._electing.wait()
@@ -369,8 +374,9 @@ class Networks:
             self._leased.wait()
             self._leased.clear()
             try:
-                if self.driver.learn():
-                    self.refresh_soon()
+                with self._tasks.run("learn the addresses of guests"):
+                    if self.driver.learn():
+                        self.refresh_soon()
             except Exception:  # it outlives every failure
                 LOG.exception("%s: learning the addresses of guests failed", self.host)
                 self.refresh_soon()
@@ -404,8 +410,9 @@ class Networks:
             self._asked.clear()
             views_wanted, self._views_wanted = self._views_wanted, False
             try:
-                if views_wanted or pause_s is not None or not self._refresh_routers():
-                    self.refresh()
+                with self._tasks.run("update networks"):
+                    if views_wanted or pause_s is not None or not self._refresh_routers():
+                        self.refresh()
                 pause_s = None
             except Exception as error:  # noqa: BLE001 - the keeper outlives every failure and tells its first
                 level = logging.WARNING if pause_s is None else logging.DEBUG

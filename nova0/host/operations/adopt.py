@@ -31,6 +31,7 @@ from nova0.objects.host import GuestInfo
 from nova0.objects.instance import Instance
 from nova0.objects.network.topology import without_rules
 from nova0.system import atomic_file
+from nova0.system.tasks import Tasks, note_failure
 from nova0.system.threads import let_others
 
 LOG = logging.getLogger(__name__)
@@ -52,8 +53,10 @@ declare(
 class Adoption:
     """`adopt_soon` asks for a full comparison; one greenlet does them, again and again until one succeeds."""
 
-    def __init__(self, guests: Guests, report: Callable[[], None], boot_id: Callable[[], str] | None = None) -> None:
-        self._guests, self._report = guests, report
+    def __init__(
+        self, guests: Guests, report: Callable[[], None], tasks: Tasks, boot_id: Callable[[], str] | None = None
+    ) -> None:
+        self._guests, self._report, self._tasks = guests, report, tasks
         self._boot_id = boot_id or (lambda: BOOT_ID.read_text().strip())
         self._asked, self.adopted = Event(), Event()
         self.resumes = False  # guests that a restart of the machine ended are still to be started
@@ -78,8 +81,9 @@ class Adoption:
             asked = self._asked.wait(pause_s or start_pause_s or None)
             self._asked.clear()
             try:
-                self._report()
-                adopt(self._guests, self.resumes)
+                with self._tasks.run("adopt and resume guests", limit_s=3600):
+                    self._report()
+                    adopt(self._guests, self.resumes)
                 if not self.adopted.is_set():
                     self._remember_boot()
                 self.resumes = False
@@ -292,4 +296,5 @@ def _alone(guests: Guests, uuid: str, step: str, action: Callable[[], object]) -
     except Exception as error:  # one instance never keeps the others waiting
         if isinstance(error, StartRefused) and error.data.get("unanswered"):
             raise  # it is the controller that all wait for
+        note_failure(error)
         LOG.warning("%s: instance %s: %s: %s", guests.host, uuid, step, error)

@@ -28,6 +28,7 @@ from nova0.objects.image import ImageRef
 from nova0.objects.volume import CopyFormat, Export, Pool, Source, Targets, Volume, VolumeKey
 from nova0.system import atomic_file
 from nova0.system.crashpoints import crash_point
+from nova0.system.tasks import Tasks, note_failure
 from nova0.system.threads import let_others, offload
 
 LOG = logging.getLogger(__name__)
@@ -46,8 +47,15 @@ class Volumes:
     export. What needs a volume without exports takes both."""
 
     def __init__(
-        self, machine: Machine, drivers: list[VolumeDriver], records: Records, fetch: Fetch, changed: Callable[[], None]
+        self,
+        machine: Machine,
+        drivers: list[VolumeDriver],
+        records: Records,
+        fetch: Fetch,
+        changed: Callable[[], None],
+        tasks: Tasks | None = None,
     ) -> None:
+        self._tasks = tasks or Tasks()
         self.machine, self.records, self._fetch, self._changed = machine, records, fetch, changed
         self.drivers = {driver.backend: driver for driver in drivers}
         self._unopened = dict.fromkeys(self.drivers, "")  # -> why
@@ -165,6 +173,7 @@ class Volumes:
                 try:
                     self.delete(record.volume)
                 except (VolumeError, NoSpace, Stale) as error:
+                    note_failure(error)
                     LOG.warning("%s", error.message)
             elif record.state == "whole" and record.volume.backend not in self._unopened:
                 self._tidy(record.volume)
@@ -483,12 +492,13 @@ class Volumes:
         while True:
             gevent.sleep(UPKEEP_S)
             try:
-                if driver.backend in self._unopened:
-                    self._open(driver)
-                else:
-                    self._troubles[driver.backend] = driver.upkeep()
-                if before != (before := news()):
-                    gevent.spawn(self._changed)
+                with self._tasks.run(f"check pool {driver.backend}"):
+                    if driver.backend in self._unopened:
+                        self._open(driver)
+                    else:
+                        self._troubles[driver.backend] = driver.upkeep()
+                    if before != (before := news()):
+                        gevent.spawn(self._changed)
             except Exception:
                 LOG.exception("%s: the periodic check of pool %s failed", self.machine.host, driver.backend)
                 gevent.sleep(40 * UPKEEP_S)

@@ -40,6 +40,7 @@ from nova0.mesh.surface import Method, Role, Surface
 from nova0.mesh.trust import entitlement
 from nova0.mesh.trust.certificate import Certificate
 from nova0.metrics import Tally
+from nova0.system.tasks import Tasks
 from nova0.trace import spans
 
 LOG = logging.getLogger(__name__)
@@ -155,6 +156,7 @@ class Dispatcher:
         self.agents: dict[str, Surface] = {}
         self._methods: dict[tuple[str, str], Handler] = {}
         self.tasks: dict[tuple[str, str], PeriodicTask] = {}
+        self.watched = Tasks()
         self._timers: list[gevent.Greenlet] = []
         self._ticking = False
         self._followed: set[Role] = set()
@@ -222,7 +224,7 @@ class Dispatcher:
 
     def _start_timers(self, agent: Surface) -> None:
         for name, seconds in type(agent).timers().items():
-            task = self.tasks[agent.topic, name] = PeriodicTask(agent, name, seconds)
+            task = self.tasks[agent.topic, name] = PeriodicTask(agent, name, seconds, self.watched)
             self._timers.append(gevent.spawn(task.keep_running))
 
     def describe(self) -> list[dict[str, Any]]:

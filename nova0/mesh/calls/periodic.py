@@ -10,13 +10,14 @@ import gevent
 
 from nova0.mesh.mesh_api import TaskReport
 from nova0.mesh.surface import Surface
+from nova0.system.tasks import RUN_LIMIT_S, Tasks
 
 LOG = logging.getLogger(__name__)
 
 
 class PeriodicTask:
-    def __init__(self, agent: Surface, name: str, seconds: float) -> None:
-        self._agent, self._name, self._seconds = agent, name, seconds
+    def __init__(self, agent: Surface, name: str, seconds: float, watched: Tasks) -> None:
+        self._agent, self._name, self._seconds, self._watched = agent, name, seconds, watched
         self._began: float | None = None
         self._took_s, self._result = 0.0, ""
 
@@ -25,7 +26,8 @@ class PeriodicTask:
         while True:
             began = time.monotonic()
             try:
-                returned = getattr(self._agent, self._name)()
+                with self._watched.run(f"{self._agent.topic}.{self._name}", max(self._seconds, RUN_LIMIT_S)):
+                    returned = getattr(self._agent, self._name)()
                 self._result = returned if isinstance(returned, str) else "ok"
             except Exception as error:  # one failing run never stops the next
                 LOG.exception(

@@ -69,6 +69,7 @@ class NodeParts:
                 "name, or empty the directory and join again"
             )
         self.dispatcher = dispatch.Dispatcher(self.node)
+        self.tasks = self.dispatcher.watched
         this = self.this = ThisNode(settings, self.identity, lambda: self.dispatcher.topics)
         self.counts, self.info, self.chain = this.counts, this.info, this.chain
         self.loop_watchdog = LoopWatchdog(self.node, settings.stall_ms, self.counts.stalled)

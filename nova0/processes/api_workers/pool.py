@@ -31,6 +31,7 @@ from nova0.controller.services import Services
 from nova0.processes import watchdog  # noqa: F401  (declares what is read here)
 from nova0.processes.api_workers.channel import Channel, is_own_user
 from nova0.processes.api_workers.shared import SOCKET, ForWorker, Settings
+from nova0.system.tasks import Tasks
 
 log = logging.getLogger(__name__)
 
@@ -54,8 +55,9 @@ declare(
 class Pool:
     """`listeners` are the pool's from here on, if it has workers of its own."""
 
-    def __init__(self, services: Services, listeners: list[socket.socket], settings: Settings) -> None:
+    def __init__(self, services: Services, listeners: list[socket.socket], settings: Settings, tasks: Tasks) -> None:
         add_shared(services)
+        self._tasks = tasks
         self._services, self._listeners, self._settings = services, listeners if settings.count else [], settings
         self._generation = os.memfd_create("nova0-identity")
         os.ftruncate(self._generation, GENERATION_BYTES)
@@ -131,8 +133,9 @@ class Pool:
         serving = gevent.spawn(channel.serve, held)
         self._channels.add(channel)
         try:
-            pid = channel.call("pid")
-            channel.call("start", dataclasses.replace(self._settings, number=number))
+            with self._tasks.run(f"start API worker {number}"):
+                pid = channel.call("pid")
+                channel.call("start", dataclasses.replace(self._settings, number=number))
             log.info("API worker %d is ready, pid %d", number, pid)
             ready.set()
             why = _watch(channel, serving)

@@ -23,6 +23,7 @@ const PATHS = {
   external: `${circle(12, 12, 8.5)}M3.5 12h17M12 3.5c-4.5 4.5-4.5 12.5 0 17c4.5-4.5 4.5-12.5 0-17`,
   mesh: `${circle(12, 5.5, 2)}${circle(5, 18, 2)}${circle(19, 18, 2)}M11 7.5l-5 8.5M13 7.5l5 8.5M7 18h10`,
   doctor: "M3 12h4l2.5-6.5l5 13L17 12h4",
+  alerts: "M5 17.5h14l-2-3V10a5 5 0 0 0-10 0v4.5zM10 20.5h4M12 3v2",
   events: "M9 6.5h11M9 12h11M9 17.5h11M4.5 6.5h.1M4.5 12h.1M4.5 17.5h.1",
   projects: "M3.5 5.5h6l2 2.5h9v11h-17z",
   providers: "M14 4h6v16h-6M3 12h11M10 8l4 4-4 4",

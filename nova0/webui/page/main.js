@@ -28,6 +28,7 @@ const adminScreens = () => ({
   flavors: t("Flavors"),
   external: t("External networks"),
   doctor: t("Doctor"),
+  alerts: t("Alerts"),
   events: t("Events"),
   mesh: t("Mesh"),
   projects: t("Projects"),

@@ -1,3 +1,6 @@
+import json
+from contextlib import contextmanager
+
 from tests.contract.example import Rest, unique
 from tests.waiting import wait_until
 
@@ -41,6 +44,19 @@ def share(tenant):
     return lambda: tenant.call("GET", "/nova0/v1/shares")
 
 
+@contextmanager
+def failed_plan(lab):
+    """Record a refusal as the periodic task does, which tests/faults/test_alerts.py verifies."""
+    server, body = (tenant := lab.tenant()).need("servers"), {"period": "daily", "rotation": 1}
+    id = tenant.call("POST", "/nova0/v1/backup-plans", {"backup_plan": body | {"server_id": server}})["backup_plan"][
+        "id"
+    ]
+    runs = {server: {"at": 1e12, "time": 1e9, "error": "the quota is exceeded"}}
+    lab.sql("UPDATE backup_plan SET runs = ? WHERE id = ?", json.dumps(runs), id)
+    yield "failed: the quota is exceeded"
+    tenant.call("DELETE", f"/nova0/v1/backup-plans/{id}")
+
+
 EXAMPLES = {
     "servers": Server("/v2.1/servers", "server", server, ready="ACTIVE", dry_run=terminate),
     "server groups": Rest(
@@ -51,3 +67,4 @@ EXAMPLES = {
     ),
 }
 SETTINGS = {"backup plan": backup_plan, "server snapshot": server_snapshot, "share": share}
+FAULTS = {"backup_plans": failed_plan}

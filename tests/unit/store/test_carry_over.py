@@ -10,6 +10,7 @@ from contextlib import closing, contextmanager
 import pytest
 
 from nova0.cli.store.carry_over import CarryOver
+from nova0.controller.alerts.tables import DestinationRow
 from nova0.controller.auth.expiry import EXPIRES_AT
 from nova0.controller.cells import topology
 from nova0.controller.db import facts
@@ -276,6 +277,8 @@ def populated(tmp_path_factory):
     fixture.unpack(fixture.archives()[-1], home)
     with closing(factory.connect(file := home / "lab1/store.sqlite", write=True)) as connection:
         runner.run(connection)
+    with opened(file):  # This table is newer than the fixture.
+        DestinationRow.create(name="webhook", scheme="https", sealed_url="sealed")
     return file
 
 
@@ -291,3 +294,11 @@ def test_a_restore_does_not_silently_bring_back_a_declared_grant(populated, tmp_
     stores.sql(replaced, f'DELETE FROM "{table}"')
     done = carry_over(backup, replaced)
     assert (done.revoked or done.warnings) and not any("valid again" in line for line in done.warnings), done
+
+
+def test_a_restore_keeps_the_alert_destinations_of_the_replaced_database(files):
+    for file, id in zip(files, ("removed", "added"), strict=True):
+        with opened(file):
+            DestinationRow.create(id=id, name="webhook", scheme="https", sealed_url=id)
+    assert carry_over(*files).revoked == ["alert destination webhook is removed", "alert destination webhook is added"]
+    assert stores.sql(files[0], "SELECT sealed_url FROM alert_destination") == [("added",)]

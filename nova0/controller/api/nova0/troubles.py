@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-import msgspec
-
+from nova0.controller.api.compute.views.times import seconds_z
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db import read_budget
@@ -26,7 +25,11 @@ def index(request: Request) -> dict[str, Any]:
     context = request.context
     with read_budget.limited(not context.is_admin):  # The checks of the whole cloud are internal work.
         by_check = issues.find(request.services, lambda check: context.is_admin or check.concerns_servers)
-    found = [msgspec.to_builtins(issue) for each in by_check.values() for issue in each]
+    found: list[dict[str, Any]] = [
+        {"host": one.host, "what": one.what, "remedy": one.remedy, "server": one.server, "since": seconds_z(one.since)}
+        for each in by_check.values()
+        for one in each
+    ]
 
     def of_member() -> list[dict[str, Any]]:
         named = InstanceRow.uuid.in_([one["server"] for one in found if one["server"]])

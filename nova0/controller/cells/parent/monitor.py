@@ -21,6 +21,7 @@ from nova0.controller.conductor import signals
 from nova0.controller.db.base_table import now
 from nova0.controller.db.store import Store, StoreUnavailable, Topic
 from nova0.objects.cell import HOLD_S, CellState, Comparison, ComparisonRequest, ServerReport, StateRequest
+from nova0.system.tasks import Tasks
 from nova0.system.threads import Mailbox, let_others
 
 LOG = logging.getLogger(__name__)
@@ -39,8 +40,8 @@ def signal_of(cell: str) -> str:
 class Monitor:
     """Runs one greenlet for each cell. Without cells, it does nothing after its first read."""
 
-    def __init__(self, store: Store, state_dir: Path) -> None:
-        self._store, self._state_dir = store, state_dir
+    def __init__(self, store: Store, state_dir: Path, tasks: Tasks) -> None:
+        self._store, self._state_dir, self._tasks = store, state_dir, tasks
         self._watchers: dict[str, gevent.Greenlet] = {}
         self._changed = Event()
         self._mailbox = Mailbox(self._changed.set)
@@ -67,12 +68,12 @@ class Monitor:
             for name in set(self._watchers) - names:
                 self._watchers.pop(name).kill()
             for name in names - set(self._watchers):
-                self._watchers[name] = gevent.spawn(_Watcher(name, self._store, self._state_dir).run)
+                self._watchers[name] = gevent.spawn(_Watcher(name, self._store, self._state_dir, self._tasks).run)
 
 
 class _Watcher:
-    def __init__(self, name: str, store: Store, state_dir: Path) -> None:
-        self._name, self._store, self._state_dir = name, store, state_dir
+    def __init__(self, name: str, store: Store, state_dir: Path, tasks: Tasks) -> None:
+        self._name, self._store, self._state_dir, self._tasks = name, store, state_dir, tasks
         self._mark: int | None = None  # The last comparison included the cell's commits up to this mark.
         self._compare_at = 0.0
         self._updater = copies.Updater(name, store)
@@ -81,18 +82,24 @@ class _Watcher:
         while True:
             pause_s = RETRY_INTERVAL_S
             try:
-                try:
-                    pause_s = self._synchronize()
-                except (CellUnreachable, CellRefusal) as error:
-                    self._mark, reason = None, getattr(error, "reason", "") or error.message
-                    if self._store.write(partial(self._record_down, reason)):
-                        LOG.warning("cell %s is unreachable: %s", self._name, reason)
+                with self._tasks.run(f"synchronize cell {self._name}"):
+                    pause_s = self._round()
             except StoreUnavailable:
                 self._mark = None
             except Exception:
                 LOG.exception("synchronizing with cell %s failed; retrying", self._name)
                 self._mark, pause_s = None, 10 * RETRY_INTERVAL_S
             gevent.sleep(pause_s)
+
+    def _round(self) -> float:
+        """Synchronize, or record that the cell is unreachable. Return the seconds to wait."""
+        try:
+            return self._synchronize()
+        except (CellUnreachable, CellRefusal) as error:
+            self._mark, reason = None, getattr(error, "reason", "") or error.message
+            if self._store.write(partial(self._record_down, reason)):
+                LOG.warning("cell %s is unreachable: %s", self._name, reason)
+            return RETRY_INTERVAL_S
 
     def _synchronize(self) -> float:
         """Run one round, and return the seconds to wait before the next."""

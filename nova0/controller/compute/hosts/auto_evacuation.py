@@ -114,10 +114,11 @@ class AutoEvacuation:
     def _see_to(self, host: str, outage: _Outage, reachable: set[Any]) -> None:
         """`reachable`: the storages of hosts that take servers. A controller that is cut off itself has none."""
         try:
-            row, servers = self._context.store.read(
-                partial(_opting_in, host, reachable, self._context.liveness.alive())
-            )
-            state = self._evacuate(row, [server.uuid for server in servers], outage) if row and servers else ""
+            with self._context.bus.tasks.run(f"evacuate {host}"):
+                row, servers = self._context.store.read(
+                    partial(_opting_in, host, reachable, self._context.liveness.alive())
+                )
+                state = self._evacuate(row, [server.uuid for server in servers], outage) if row and servers else ""
             if state not in ("", outage.state):
                 log.warning("automatic evacuation of %s: %s", host, state)
             outage.state = state

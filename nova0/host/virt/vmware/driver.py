@@ -208,6 +208,7 @@ class VMwareDriver(Driver):
                 self._poll_failure = error.message
             except Exception:
                 LOG.exception("%s: polling the power states failed", self.host)
+                self._poll_failure = "polling the power states failed: see the host's log"
             else:
                 self._poll_failure = ""
                 for one in machines:

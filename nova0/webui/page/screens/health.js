@@ -1,5 +1,6 @@
 // The health summary of the overview. For an administrator, it includes the results of `nova0 doctor` on the hosts.
 import { may, nova0 } from "../api.js";
+import { time } from "../format.js";
 import { Icon } from "../icons.js";
 import { t } from "../language.js";
 import { servers, useData } from "../live.js";
@@ -26,7 +27,8 @@ function issuesOf(all, hosts, reported, platforms) {
       issue("bad", host(one.name), t("down"), t("Start the host, or run `nova0 up` on it. If it cannot be recovered, run `nova0 evacuate-host {name}`.", one))),
     ...reported.map((one) => {
       const server = all.find(({ id }) => id === one.server);
-      return issue("bad", server ? link(server) : host(one.host), one.what, one.remedy);
+      const who = server ? link(server) : hosts.some(({ name }) => name === one.host) ? host(one.host) : one.host;
+      return { ...issue("bad", who, one.what, one.remedy), since: one.since };
     }),
     ...all.filter((one) => ["ERROR", "UNKNOWN"].includes(one.status)).map((one) => issue("bad", link(one), one.fault?.message ?? one.status, remedyOf(one))),
     ...platforms.filter((one) => one.emulated).map((one) =>
@@ -44,7 +46,7 @@ function useChecks(hosts) {
 /** `hosts` is null while they are being loaded, and empty for a user who may not see them. */
 export function Health({ hosts }) {
   const all = servers.use().data;
-  const reported = useData(["hosts", "servers"], () => nova0.get("/health-issues")).data?.health_issues;
+  const reported = useData(["hosts", "servers"], () => nova0.get("/health-issues"), [], RECHECK_MS).data?.health_issues;
   const platforms = useData(["hosts"], () => nova0.get("/platforms")).data?.platforms ?? [];
   const up = (hosts ?? []).filter((one) => one.state === "up");
   const checks = useChecks(up.slice(0, MAX_CHECKED_HOSTS));
@@ -70,7 +72,7 @@ export function Health({ hosts }) {
       </div>
     </div>
     ${issues.length > 0 && html`<ul class="lines ruled">
-      ${issues.slice(0, MAX_LINES).map((one) => html`<li><p>${one.who}: ${one.what}<br /><small>${one.remedy}</small></p></li>`)}
+      ${issues.slice(0, MAX_LINES).map((one) => html`<li><p>${one.who}: ${one.what}<br /><small>${one.since && `${t("Since {time}", { time: time(one.since) })} · `}${one.remedy}</small></p></li>`)}
       ${issues.length > MAX_LINES && html`<li class="muted">${t("and {count} more", { count: issues.length - MAX_LINES })}</li>`}
     </ul>`}
   </section>`;

@@ -1,0 +1,41 @@
+"""List the destinations of alerts and heartbeats.
+
+Example:
+    $ nova0 alert list
+    NAME       URL            SENDS                 STATUS  QUEUED  LAST MESSAGE
+    email      mailtos://***  alerts                active  0       2027-01-02T03:10:45Z
+    heartbeat  https://***    heartbeat every 60 s  active  0       -
+"""
+
+import argparse
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    """The command has no options of its own."""
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.cloud import alerts
+    from nova0.cli.output import show_json, show_table
+
+    found = alerts.listed(alerts.administrator(args))
+    if args.json:
+        show_json(found)
+        return 0
+    rows = [
+        [
+            one["name"],
+            one["url"],
+            alerts.kind(one),
+            alerts.status(one),
+            one["queued"],
+            one["sent_at"] or "-",
+            one["error"] or "",
+        ]
+        for one in found
+    ]
+    columns = ["NAME", "URL", "SENDS", "STATUS", "QUEUED", "LAST MESSAGE", "ERROR"]
+    show_table(columns, rows, alerts.NONE_YET, least=["URL"], below="ERROR")
+    return 0

@@ -1,0 +1,123 @@
+"""Adds, mutes, tests and removes the destinations of alerts."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator
+
+import msgspec
+
+from nova0.alerting import transport
+from nova0.alerting.alerter import Delivery
+from nova0.alerting.message import Message
+from nova0.controller.alerts.tables import DestinationRow
+from nova0.controller.caller import Caller, service_call, transactional
+from nova0.controller.db.base_table import now
+from nova0.controller.db.operation_tables import FactRow
+from nova0.controller.db.transfer.comparison import Comparison
+from nova0.controller.errors import BadRequest, Conflict, NotFound
+from nova0.controller.health.issues import Issue
+from nova0.controller.identity.credentials import Vault
+from nova0.controller.services import Services
+
+DELIVERIES_FACT = "alert_deliveries"
+MAX_DESTINATIONS = 20
+FAILING_AFTER_S = 60.0
+_PATH = "/alert-destinations"
+
+
+@service_call(f"compute POST {_PATH}", needs="admin", resource="alert_destination")
+def add(caller: Caller, url: str, name: str = "", heartbeat_s: int = 0) -> DestinationRow:
+    """Check the URL and store it. The default name is derived from its scheme."""
+    scheme = transport.scheme_of(url := url.strip())
+    is_web = scheme in transport.WEB_SCHEMES
+    if why := "a heartbeat needs http:// or https://" if heartbeat_s and not is_web else transport.objection(url):
+        raise BadRequest(f"url: this URL cannot be used: {why.rstrip('.')}.")
+    sealed = Vault(caller.services.state_dir).sealed(url)
+    stem = "heartbeat" if heartbeat_s else "webhook" if is_web else "email" if scheme.startswith("mailto") else scheme
+
+    def transaction() -> DestinationRow:
+        taken = {row.name for row in listed()}
+        if len(taken) >= MAX_DESTINATIONS:
+            raise Conflict(f"A cloud can have {MAX_DESTINATIONS} alert destinations. Remove one with `nova0 alert rm`.")
+        if name in taken:
+            raise Conflict(f"name: an alert destination named {name} already exists.")
+        defaults = itertools.chain([stem], (f"{stem}-{number}" for number in itertools.count(2)))
+        chosen = name or next(one for one in defaults if one not in taken)
+        return DestinationRow.create(name=chosen, scheme=scheme, sealed_url=sealed, heartbeat_s=heartbeat_s)
+
+    return caller.store.write(transaction)
+
+
+@service_call(f"compute PATCH {_PATH}/{{id}}", needs="admin", resource="alert_destination")
+@transactional
+def mute(caller: Caller, name: str, seconds: int) -> DestinationRow:
+    """Hold back the messages for this time. 0 ends the muting."""
+    if (row := find(name)).heartbeat_s:
+        raise Conflict(
+            f"{row.name} is a heartbeat, whose absence is an alarm. Pause it in the service that receives it."
+        )
+    DestinationRow.change({"id": row.id}, muted_until=now() + seconds if seconds else 0.0)
+    return find(row.id)
+
+
+@service_call(f"compute DELETE {_PATH}/{{id}}", needs="admin", resource="alert_destination")
+@transactional
+def remove(caller: Caller, name: str) -> None:
+    find(name).delete_instance()
+
+
+@service_call(f"compute POST {_PATH}/{{id}}/test", needs="admin", resource="alert_destination")
+def test(caller: Caller, name: str) -> str:
+    """Send a test message or one heartbeat now, even if the destination is muted. Return why that failed, or ""."""
+    row = caller.store.read(lambda: find(name))
+    url = Vault(caller.services.state_dir).opened(row.sealed_url)
+    sender = mesh.members()[0]["host"] if (mesh := caller.services.mesh) else "controller"
+    return transport.send(url, sender, None if row.heartbeat_s else Message())
+
+
+def listed() -> list[DestinationRow]:
+    """Return all destinations. Call this inside a transaction, like `find` and `deliveries`."""
+    return DestinationRow.where("TRUE ORDER BY created_at, name")
+
+
+def find(name: str) -> DestinationRow:
+    """Return the destination with this ID or name. The error does not repeat the name, which may be a URL."""
+    if row := DestinationRow.one("id", name) or DestinationRow.one("name", name):
+        return row
+    raise NotFound("There is no alert destination with this name or ID. `nova0 alert list` shows them.")
+
+
+def deliveries() -> dict[str, Delivery]:
+    row = FactRow.one("name", DELIVERIES_FACT)
+    return msgspec.convert(row.value, dict[str, Delivery]) if row else {}
+
+
+def issues(services: Services) -> list[Issue]:
+    """Return an issue for each destination that keeps failing."""
+
+    def transaction() -> list[Issue]:
+        states = deliveries() if (rows := listed()) else {}
+        return [
+            Issue(
+                f"alert destination {row.name}",
+                f"{'heartbeats' if row.heartbeat_s else 'alerts'} cannot be delivered: {state.error}",
+                f"fix the cause and run `nova0 alert test {row.name}`, or remove the destination",
+            )
+            for row in rows
+            if (state := states.get(row.id)) and state.failing_since and now() - state.failing_since > FAILING_AFTER_S
+        ]
+
+    return services.store.read(transaction)
+
+
+def carry_over(comparison: Comparison) -> Iterator[str]:
+    """Keep the destinations as they were before the restore, so that no alert goes to a former one or is lost."""
+    for old, new in comparison.pairs(DestinationRow, "id"):
+        if new is None:
+            old.delete_instance()
+            yield f"alert destination {old.name} is removed"
+    for row in comparison.later(DestinationRow):
+        if not DestinationRow.one("id", row.id):
+            DestinationRow.create(**row.__data__)
+            yield f"alert destination {row.name} is added"

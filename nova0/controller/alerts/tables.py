@@ -1,0 +1,23 @@
+"""The table of alert destinations. A standby reads it too: see nova0/replica/controller_watch.py."""
+
+from __future__ import annotations
+
+from peewee import CharField, FloatField, IntegerField, TextField
+
+from nova0.controller.db.base_table import Table, new_id, now
+from nova0.controller.db.changes.publication import TO_ADMINS, Publication
+
+
+class DestinationRow(Table):
+    id = CharField(primary_key=True, default=new_id)
+    name = CharField(unique=True)
+    scheme = CharField()
+    sealed_url = TextField()  # It is sealed with the credential key.
+    heartbeat_s = IntegerField(default=0)  # If it is not 0, the URL is requested at this interval and gets no messages.
+    muted_until = FloatField(default=0.0)
+    created_at = FloatField(default=now)
+
+    publishes = (Publication("alerts", TO_ADMINS),)
+
+    class Meta:
+        table_name = "alert_destination"
