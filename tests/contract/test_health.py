@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.contract.declared import CHECKS, collected
+from tests.contract.declared import CHECKED_ELSEWHERE, CHECKS, collected
 from tests.contract.lab import running
 from tests.waiting import wait_until
 
@@ -20,9 +20,7 @@ def metric(lab, check):
     return {one["labels"]["check"]: one["value"] for one in family["samples"]}[check]
 
 
-# An incompatible host needs another release, so tests/upgrade/test_running_cloud.py verifies `versions`. Three checks
-# wait for a minute or need a broken process, so tests/faults/test_alerts.py verifies them.
-@pytest.mark.parametrize("check", [name for name in CHECKS if name not in ("versions", "alerts", "database", "tasks")])
+@pytest.mark.parametrize("check", [name for name in CHECKS if name not in CHECKED_ELSEWHERE])
 def test_an_issue_is_reported_everywhere(lab, check):
     def issues():
         return [one["what"] for one in lab.admin.call("GET", "/nova0/v1/health-issues")["health_issues"]]

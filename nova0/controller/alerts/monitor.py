@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import time
 from contextlib import suppress
 
 import gevent
@@ -27,7 +26,6 @@ from nova0.system.tasks import Tasks
 LOG = logging.getLogger(__name__)
 MAX_PER_CHECK = 200  # One more issue stands for all further issues of a check.
 MAX_TEXT_LENGTH = 500
-PAUSE_FACTOR = 10  # In a very large cloud, the checks get at most a tenth of the time.
 
 
 class Monitor:
@@ -61,16 +59,13 @@ class Monitor:
         self._alerter.update(self._destinations, found, expected)
 
     def _run(self) -> None:
-        took_s = 0.0
         while True:
-            gevent.sleep(max(alerter.POLL_INTERVAL_S, PAUSE_FACTOR * took_s))
-            began = time.thread_time()
+            gevent.sleep(alerter.POLL_INTERVAL_S)
             try:
                 with self._tasks.run("send alerts"):
                     self.poll()
             except Exception:
                 LOG.exception("following the health issues failed; retrying")
-            took_s = min(time.thread_time() - began, alerter.MAX_RETRY_S / PAUSE_FACTOR)
 
     def _find(self) -> tuple[list[Item] | None, set[str]]:
         """Return the issues, or None while hosts may still be starting, and the IDs of those that are expected."""

@@ -66,7 +66,7 @@ def test_every_table_and_its_events_are_declared():
 
 def test_the_contract_suite_has_an_example_of_each_resource_and_check():
     assert sorted(declared.collected("EXAMPLES")) == sorted(one.name for spec in declared.SPECS for one in spec.owned)
-    assert sorted([*declared.collected("FAULTS"), "versions"]) == sorted(declared.CHECKS)
+    assert sorted([*declared.collected("FAULTS"), *declared.CHECKED_ELSEWHERE]) == sorted(declared.CHECKS)
 
 
 USE_A_CLOUD = """
