@@ -41,6 +41,7 @@ BY_HAND = (
     "INSERT INTO cell (name, cloud_id, url, tls_name, certificates, uses_system_trust, sealed_secret, is_enabled, "
     "weight_offset, error, changed_at, reported_sites, created_at) "
     "VALUES ('away', 'away', 'https://127.0.0.1:9', 'away', '', 0, '', 0, 0, 'it is unreachable', 1.5, '[]', 1.5)",
+    "INSERT INTO alert_destination VALUES ('muted', 'muted', 'https', 'sealed with a lost key', 0, 4e9, 1.5)",
     "INSERT INTO cell_copy (cell, kind, id, project_id, version) VALUES ('away', 'project', 'gone', 'gone', '')",
 )
 
