@@ -6,7 +6,6 @@ import json
 import subprocess
 import sys
 from contextlib import contextmanager
-from pathlib import Path
 
 from tests.ports import free_port
 from tests.waiting import wait_until
@@ -102,9 +101,9 @@ class Smtp:
 
 
 @contextmanager
-def _serving(code, folder: Path):
+def _serving(code, folder, inside):
     folder.mkdir()
-    command = [sys.executable, "-c", code, str(port := free_port()), str(folder)]
+    command = [*inside, sys.executable, "-c", code, str(port := free_port()), str(folder)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
         try:
             assert process.stdout.readline() == b"ready\n"
@@ -114,14 +113,14 @@ def _serving(code, folder: Path):
 
 
 @contextmanager
-def webhook(folder):
-    with _serving(_WEBHOOK, folder) as port:
+def webhook(folder, inside=()):
+    with _serving(_WEBHOOK, folder, inside) as port:
         (folder / "requests").touch()
         (made := Webhook(folder, port)).answer(200)
         yield made
 
 
 @contextmanager
-def smtp(folder):
-    with _serving(_SMTP, folder) as port:
+def smtp(folder, inside=()):
+    with _serving(_SMTP, folder, inside) as port:
         yield Smtp(folder, port)
