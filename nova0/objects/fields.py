@@ -141,6 +141,16 @@ def one_line(text: str) -> str:
     return " ".join(_BLANKS.sub(" ", text).split())[:4096]
 
 
+def shortened(message: str, length: int = 255) -> str:
+    """Cut a message to a length. If its last sentence suggests a nova0 command, cut the text before that sentence."""
+    if len(message) <= length:
+        return message
+    ending = message[message.rfind(". ") + 1 :]
+    if "`nova0 " not in ending or len(ending) > 2 * length // 3:
+        return message[:length]
+    return f"{message[: length - len(ending) - 3]}...{ending}"
+
+
 def holds_control(text: str) -> bool:
     """Whether a line on its way into a file or batch holds what would end it, or steer a terminal."""
     return _BLANKS.search(text) is not None

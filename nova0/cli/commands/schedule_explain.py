@@ -76,6 +76,8 @@ def run(args: argparse.Namespace) -> int:
     show_table(["FILTER", "LEFT", "REJECTED"], rows)
     if not shown["order"]:
         print("\nno host is left" + (" in this cloud" if is_placed else ": No valid host was found"))
+        if shown.get("remedy"):
+            print(shown["remedy"])
         return 0 if is_placed else 1
     names = sorted({name for host in shown["order"] for name in host["weights"]})
     names = [n for n in names if any(h["weights"].get(n, {}).get("weighted") for h in shown["order"])]

@@ -44,6 +44,7 @@ from nova0.controller.hosts.own_faults import is_own_fault
 from nova0.controller.hosts.stubs import intercept
 from nova0.controller.notifications import outbox
 from nova0.mesh.errors import MeshError
+from nova0.objects import fields
 from nova0.objects.errors import StartRefused
 from nova0.objects.states import VmState
 from nova0.rpcapi.compute import ComputeAPI
@@ -201,7 +202,7 @@ def raise_generation(uuid: str) -> int:
 def record_fault(uuid: str, message: str, host: str | None, details: str = "", code: int = 500) -> None:
     """In a transaction: what a user sees as `fault` while the server is in ERROR."""
     details = (details or message)[:MOST_DETAILS]
-    FaultRow.create(instance_uuid=uuid, code=code, message=message[:255], details=details, host=host)
+    FaultRow.create(instance_uuid=uuid, code=code, message=fields.shortened(message), details=details, host=host)
 
 
 def set_instance(uuid: str, **columns: Any) -> None:

@@ -151,6 +151,17 @@ def set_inventories(provider: Provider, wanted: dict[str, Inventory]) -> Provide
     return after
 
 
+def set_ratios(provider: Provider, ratios: dict[str, float | None]) -> Provider:
+    """Override the ratios of some resource classes, and keep their other fields. None removes an override."""
+    written = {name: dict(fields) for name, fields in provider.written.get("inventories", {}).items()}
+    for name, ratio in ratios.items():
+        if ratio is None:
+            written.get(name, {}).pop("allocation_ratio", None)
+        else:
+            written.setdefault(name, {})["allocation_ratio"] = float(ratio)
+    return _write(provider, inventories={name: fields for name, fields in written.items() if fields})
+
+
 def set_traits(provider: Provider, wanted: Collection[str]) -> Provider:
     """Those that a host reports stay."""
     written = sorted(set(wanted) - provider.own_traits)

@@ -16,6 +16,7 @@ from nova0.controller.scheduler.filters.network_filter import NetworkFilter
 from nova0.controller.scheduler.filters.ram_filter import RamFilter
 from nova0.controller.scheduler.filters.server_group_affinity_filter import ServerGroupAffinityFilter
 from nova0.controller.scheduler.filters.server_group_anti_affinity_filter import ServerGroupAntiAffinityFilter
+from nova0.controller.scheduler.hosts import overcommit
 from nova0.controller.scheduler.hosts.host_state_cache import HostStateCache
 from nova0.controller.scheduler.hosts.host_view import HostView
 from nova0.controller.scheduler.request import Request
@@ -87,7 +88,9 @@ def claimable(hosts: list[Any], request: Any) -> list[Any]:
     trace = Trace()
     left = filter_plain(hosts, request, CLAIM, trace, named=False)
     if not left:
-        raise NoValidHost(f"No valid host was found. {trace.left()}", trace=trace.whole(), request_id=request.uuid)
+        raise NoValidHost(
+            f"No valid host was found. {trace.left()}{trace.overcommit}", trace=trace.whole(), request_id=request.uuid
+        )
     return left
 
 
@@ -104,7 +107,7 @@ def forced(request: Request, hosts: list[HostView]) -> list[str] | None:
     if not all(room) or any(host.free(name) < number for name, number in takes.resources.items()):
         raise NoValidHost(
             f"No valid host was found. {host.host} was forced but lacks capacity: {host.free_vcpus:g} vCPUs, "
-            f"{host.free_memory_mb:g} MiB and {host.free_disk_gb:g} GiB are free"
+            f"{host.free_memory_mb:g} MiB and {host.free_disk_gb:g} GiB are free{overcommit.remedy(host, takes)}"
         )
     for name, number in takes.amounts.items():
         if why := host.misfit(name, number):

@@ -40,7 +40,15 @@ def hosts() -> list[dict[str, Any]]:
                 metadata.setdefault(host, {}).setdefault(key, []).append(value)
     rows = HostRow.select().where(~HostRow.disabled, ~HostRow.forced_down).order_by(HostRow.id)
     readable = [row for row in rows if host_records.state_of(row) is not None]
-    return [{"host": row.state, "metadata": metadata.get(row.host, {})} for row in readable]
+    return [{"host": row.state, "metadata": metadata.get(row.host, {}) | _overridden_ratios(row)} for row in readable]
+
+
+def _overridden_ratios(row: HostRow) -> dict[str, list[str]]:
+    """Return an administrator's ratios as aggregate metadata, which has the same effect in a simulation."""
+    written = (row.written or {}).get("inventories", {})
+    options = {"VCPU": "cpu_allocation_ratio", "MEMORY_MB": "ram_allocation_ratio", "DISK_GB": "disk_allocation_ratio"}
+    ratios = {option: written.get(name, {}).get("allocation_ratio") for name, option in options.items()}
+    return {option: [str(ratio)] for option, ratio in ratios.items() if ratio is not None}
 
 
 def _asked(uuids: list[str]) -> dict[str, dict[str, Any]]:

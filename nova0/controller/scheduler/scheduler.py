@@ -23,7 +23,7 @@ from nova0.controller.db.store import Store, Topic
 from nova0.controller.hosts.liveness import GONE, HostLiveness
 from nova0.controller.scheduler import options  # noqa: F401  (declares what is read here)
 from nova0.controller.scheduler.driver import SchedulerContext, dispatch
-from nova0.controller.scheduler.hosts import compatibility
+from nova0.controller.scheduler.hosts import compatibility, overcommit
 from nova0.controller.scheduler.hosts.host_state_cache import HostStateCache
 from nova0.controller.scheduler.hosts.host_view import HostView, Taken
 from nova0.controller.scheduler.policies import for_volumes, policy, policy_class
@@ -140,8 +140,9 @@ class Scheduler:
             for request in requests[: len(placed)]:
                 self.host_states.release(request.uuid)
             if len(requests) > 1:
+                cause, opening, remedy = error.message.partition(overcommit.OPENING)
                 raise NoValidHost(
-                    f"{error.message} (capacity for {len(placed)} of {len(requests)})", **error.data
+                    f"{cause} (capacity for {len(placed)} of {len(requests)}){opening}{remedy}", **error.data
                 ) from error
             raise
         return placed

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from nova0.config import CONF
 from nova0.controller.scheduler.filter import Filter
+from nova0.controller.scheduler.hosts import overcommit
 from nova0.controller.scheduler.hosts.aggregate_values import smallest
 from nova0.controller.scheduler.hosts.host_view import HostView
 from nova0.controller.scheduler.request import Request
@@ -54,6 +55,7 @@ class Trace:
     # host -> weigher -> (raw, scaled to 0..1, times its multiplier)
     sums: dict[str, float] = field(default_factory=dict)
     smallest_wins: bool = False  # these are costs
+    overcommit: str = ""  # If a ratio refused the last hosts, this sentence names the command that raises it.
 
     def ranked(self) -> list[str]:
         """Hosts left, best first."""
@@ -91,7 +93,7 @@ def filter_plain(
                 passed = {host.host for host in kept}
                 refused = [host for host in left if host.host not in passed]
                 trace.removed[name] = [host.host for host in refused]
-                _note_lack(trace, name, filter_, refused, request)
+                _note_lack(trace, name, filter_, refused, request, is_final=not kept)
             left = kept
         trace.filters.append((name, len(left)))
         if not left:
@@ -164,10 +166,14 @@ def filter_fast(
     return left
 
 
-def _note_lack(trace: Trace, name: str, filter_: Filter, refused: Sequence[HostView], request: Request) -> None:
-    found = [lack for host in refused if (lack := filter_.lack(host, request)) is not None]
+def _note_lack(
+    trace: Trace, name: str, filter_: Filter, refused: Sequence[HostView], request: Request, *, is_final: bool = True
+) -> None:
+    found = [(*lack, host) for host in refused if (lack := filter_.lack(host, request)) is not None]
     if found:
-        trace.lacks[name] = max(found, key=lambda lack: lack[0])[1]
+        _, trace.lacks[name], nearest = max(found, key=lambda lack: lack[0])
+        if is_final and name.removeprefix("claim:").removeprefix("Aggregate") in ROOM:
+            trace.overcommit = overcommit.remedy(nearest, request.takes)
 
 
 def _passes(filter_: Filter, request: Request, host: HostView) -> bool:

@@ -41,6 +41,16 @@ def share(tenant):
     return lambda: tenant.call("GET", "/nova0/v1/shares")
 
 
+def allocation_ratio(tenant):
+    call = tenant.lab.admin.call
+    call("PUT", "/nova0/v1/allocation-ratios/lab2", {"cpu": 16})
+    return lambda: [
+        one["cpu"]["ratio"]
+        for one in call("GET", "/nova0/v1/allocation-ratios")["allocation_ratios"]
+        if one["host"] == "lab2"
+    ]
+
+
 EXAMPLES = {
     "servers": Server("/v2.1/servers", "server", server, ready="ACTIVE", dry_run=terminate),
     "server groups": Rest(
@@ -50,4 +60,4 @@ EXAMPLES = {
         "/nova0/v1/profiles", "profile", lambda tenant: {"name": unique(), "options": {"memory": "1G"}}, change=None
     ),
 }
-SETTINGS = {"backup plan": backup_plan, "server snapshot": server_snapshot, "share": share}
+SETTINGS = {"backup plan": backup_plan, "server snapshot": server_snapshot, "share": share, "ratio": allocation_ratio}

@@ -37,6 +37,7 @@ _EXPLAIN = v.obj(
 )
 _EXPLAIN_RESPONSE = {
     "hosts": object,
+    "remedy": str,
     "filters": [{"name": object, "left": object, "removed": object, "lack": object}],
     "order": [{"host": object, "sum": object, "weights": dict}],
     "cells": (dict, None),
@@ -98,6 +99,7 @@ def view(trace: Trace) -> dict[str, Any]:
     """The trace as it is shown: hosts in order of preference, each with its figures."""
     return {
         "hosts": trace.begun_with,
+        "remedy": trace.overcommit.removeprefix(". "),
         "filters": [
             {"name": name, "left": left, "removed": trace.removed.get(name, []), "lack": trace.lacks.get(name)}
             for name, left in trace.filters

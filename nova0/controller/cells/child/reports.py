@@ -23,6 +23,7 @@ from nova0.controller.image import catalogue
 from nova0.controller.servers import instances
 from nova0.controller.services import Services
 from nova0.controller.volume.servers import mappings
+from nova0.objects import fields
 from nova0.objects.cell import (
     HOLD_S,
     CellState,
@@ -135,7 +136,7 @@ def describe(rows: list[InstanceRow]) -> list[ServerReport]:
             task_state=TaskState(row.task_state) if row.task_state else None,
             power_state=PowerState(row.power_state),
             progress=row.progress,
-            fault=privacy.redact(fault.message, machines)[:255] if fault else None,
+            fault=fields.shortened(privacy.redact(fault.message, machines)) if fault else None,
             locked_by="admin" if row.locked_by == "admin" else "owner" if row.locked_by else None,
             locked_reason=row.locked_reason,
             metadata=dict(row.metadata),

@@ -19,7 +19,8 @@ from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.store import Topic, notify
 from nova0.controller.errors import BadRequest, Unimplemented
 from nova0.controller.hosts import deferred_calls
-from nova0.controller.scheduler.hosts import claims
+from nova0.controller.scheduler.hosts import claims, overcommit
+from nova0.controller.scheduler.hosts.host_view import Taken
 from nova0.controller.scheduler.request import taken_by
 from nova0.controller.servers import driver_support
 from nova0.objects.errors import DriverError, InstanceNotFound, NoSpace, NotSupported
@@ -54,8 +55,11 @@ class ExtendRootDisk(ServerOperation[ExtendRootDiskState]):
 
     def reserve(self) -> Done:
         host = self.placed()[1]
-        limit_gb = next((one.limits["disk_gb"] for one in self.context.scheduler.views() if one.host == host), 0)
-        return Done(commit=lambda: self._record(self.state.size_gb, limit_gb))
+        limit_gb, remedy = 0.0, ""
+        for view in (one for one in self.context.scheduler.views() if one.host == host):
+            more = Taken(disk_gb=self.state.size_gb - self.state.previous_gb)
+            limit_gb, remedy = view.limits["disk_gb"], overcommit.remedy(view, more)
+        return Done(commit=lambda: self._record(self.state.size_gb, limit_gb, remedy))
 
     def extend(self) -> Done:
         row, host = self.placed()
@@ -80,13 +84,14 @@ class ExtendRootDisk(ServerOperation[ExtendRootDiskState]):
 
         return commit
 
-    def _record(self, size_gb: int, limit_gb: float = 0) -> None:
+    def _record(self, size_gb: int, limit_gb: float = 0, remedy: str = "") -> None:
         """Store the size with the server and in its allocation, inside a transaction."""
         row = InstanceRow.known("uuid", self.uuid)
         flavor = replace(row.spec.flavor, root_gb=size_gb)
         try:
             claims.resize_disk(self.uuid, taken_by(flavor).disk_gb, limit_gb)
         except claims.ClaimLost:
-            raise Failed(f"the server's host does not have the capacity for a root disk of {size_gb} GiB") from None
+            message = f"the server's host does not have the capacity for a root disk of {size_gb} GiB{remedy}"
+            raise Failed(message) from None
         set_instance(self.uuid, spec=replace(row.spec, flavor=flavor))
         notify(Topic.HOSTS, row.host or "")

@@ -101,7 +101,9 @@ def no_valid_host(request: Request, trace: Trace) -> NoValidHost:
     tried = f" (already tried: {', '.join(request.tried)})" if request.tried else ""
     wanted = f" ({request.wanted_host} was requested)" if request.wanted_host else ""
     return NoValidHost(
-        f"No valid host was found{wanted}. {trace.left()}{tried}", trace=trace.whole(), request_id=request.uuid
+        f"No valid host was found{wanted}. {trace.left()}{tried}{trace.overcommit}",
+        trace=trace.whole(),
+        request_id=request.uuid,
     )
 
 
