@@ -42,6 +42,7 @@ _OTHER_TOOLS = {  # Users of other tools try the words on the right.
     "dns": ("zone", "recordset", "record"),
     "launch": ("create", "add", "boot", "run", "new"),
     "migrate": ("move",),
+    "quota": ("limit", "limits"),
     "rename": ("mv",),
     "restart": ("reboot",),
     "rm": ("remove", "del", "terminate"),

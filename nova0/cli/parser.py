@@ -44,7 +44,7 @@ GROUPS = {  # `nova0 help` shows the commands in this order.
     "Cluster management": "hosts token join client login agents doctor down leave destroy enable evict guests store "
     "restore status upgrade-check",
     "High availability": "controllers standby",
-    "Monitoring and configuration": "watch trace top ping net schedule metrics usage config manage aws "
+    "Monitoring and configuration": "watch trace top ping net schedule metrics usage quota config manage aws "
     "tls version completion",
     "RPC, agents and keys": "call cast mesh node tunnel",
 }

@@ -62,7 +62,7 @@ def cluster(tree, request, tmp_path_factory):
     """Create a network and two nodes as Cluster API does."""
     site, directory = request.param, tmp_path_factory.mktemp("cluster")
     code, text, errors = nova0_client(tree.top, directory, "--local", *(["--region", site] if site != "top" else []))
-    assert code == 0, errors
+    assert code == 0 and "more Services" in errors, errors
     made = Cluster(text, directory)
     network, made.external = made.network, made.conf["LoadBalancer"]["floating-network-id"]
     network_id = network("POST", "networks", network={"name": "k8s", "admin_state_up": True})["id"]
@@ -147,6 +147,20 @@ def test_the_command_says_what_is_missing(cloud, tmp_path):
     option, clear = kubernetes._reachability(["http://192.0.2.1:5000", "https://192.0.2.1/v2.1"], False)
     assert "`guest_allowed_endpoints = 192.0.2.1:443, 192.0.2.1:5000`" in option and "no TLS" in clear
     assert kubernetes.formatted({"A": {"b": 'x;#"\\\r\n', "c": True}}) == '[A]\nb = "x;#\\"\\\\\\n"\nc = true'
+
+
+def test_the_command_counts_the_services_that_fit(cloud, tmp_path):
+    def note():
+        [line] = (one for one in nova0_client(cloud, tmp_path, "--local")[2].splitlines() if "quotas allow" in one)
+        return line
+
+    ok(cloud.demo.get("/network/v2.0/security-groups"))  # This creates the default group.
+    assert "allow 9 more Services of the type LoadBalancer, because of security_group. For 20, " in note()
+    assert note().endswith(f"nova0 quota {cloud.demo.project_id} security_group=21`")
+    ok(cloud.admin.put(f"/nova0/v1/quotas/{cloud.demo.project_id}", {"limits": {"security_group": 21}}))
+    assert note().endswith(
+        "allow 20 more Services of the type LoadBalancer, because of security_group and lb_loadbalancer"
+    )
 
 
 def test_the_credential_of_an_administrator_is_only_a_member(tree, tmp_path):

@@ -221,6 +221,8 @@ def _servers(cli: Scenario) -> None:
         network show private
         image quota demo
         aws quota demo
+        quota demo
+        host ratios
         aws env
         cert issue certificate.pem
         cert root

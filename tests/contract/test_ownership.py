@@ -1,6 +1,7 @@
 """Every declared resource obeys projects, roles, quotas and purges."""
 
 import re
+import shlex
 from fnmatch import fnmatch
 
 import gevent
@@ -90,10 +91,22 @@ def test_its_quota_holds_under_concurrent_requests(lab, kind):
         f"{IDENTITY}/limits",
         {"limits": [resource | {"project_id": tenant.project_id, "resource_limit": limit}]},
     )
-    attempts = gevent.joinall([gevent.spawn(refusal, one.create, tenant, each) for each in prepared], raise_error=True)
+    started = [gevent.spawn(refusal, one.create, tenant, each) for each in prepared]
+    attempts = gevent.joinall(started, raise_error=True)
     errors = [str(each.value) for each in attempts if each.value]
     assert len(errors) == 4 and all(re.match("4.*(quota|limit)", text, re.IGNORECASE) for text in errors), errors
     assert lab.inventory(tenant)[kind] == limit
+
+    [command] = {re.search("`nova0 (quota [^`]+)`", text)[1] for text in errors}
+    shown = {each["name"]: each for each in lab.controller.json(*shlex.split(command))}[quota.name]
+    assert shown["service"] == spec.name and limit == shown["used"] < shown["limit"]
+    one.create(tenant, next(each for each, attempt in zip(prepared, started, strict=True) if attempt.value))
+
+
+def test_every_declared_quota_can_be_set(lab):
+    names = {one.name for spec in SPECS for one in spec.quotas}
+    shown = lab.controller.json("quota", lab.tenant().project, *(f"{name}=7" for name in names))
+    assert {one["name"] for one in shown if one["limit"] == 7} == names
 
 
 def test_a_disabled_project_serves_nothing_and_loses_nothing(lab, owner):

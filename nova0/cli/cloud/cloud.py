@@ -149,7 +149,12 @@ class Cloud:
         return hints.client(self.name)
 
     def qualify_hints(self, text: str) -> str:
-        """Add `--os-cloud` to the `openstack` commands that a message from the API suggests."""
+        """Add `--os-cloud` to the `openstack` commands that a message from the API suggests.
+
+        The commands that raise a limit get the administrator's OS_CLOUD if that variable selects somebody else.
+        """
+        if os.environ.get("OS_CLOUD") and not self.is_admin:
+            text = hints.as_administrator(text)
         return hints.qualify(text, self.name, self.name if self.is_admin else f"{self.name}-admin")
 
     def endpoint(self, service: str) -> str:
@@ -166,10 +171,14 @@ class Cloud:
         return url if not version or url.endswith(version) else url + version
 
     def in_region(self, cell: str) -> Cloud:
-        """Return a session whose Network and Block Storage requests go to a cell."""
+        """Return a session whose Network, Block Storage and Load Balancer requests go to a cell."""
         root = self.endpoint("nova0").removesuffix("/nova0/v1") + "".join(f"/cells/{one}" for one in cell.split("/"))
         regional = copy.copy(self)
-        regional._cell_endpoints = {"network": f"{root}/network", "block-storage": f"{root}/volume/v3"}
+        regional._cell_endpoints = {
+            "network": f"{root}/network",
+            "block-storage": f"{root}/volume/v3",
+            "load-balancer": f"{root}/load-balancer",
+        }
         return regional
 
     def catalog_url(self, service: str) -> str | None:
@@ -258,6 +267,8 @@ def reason(body_text: str | bytes) -> str:
         return ""
     if isinstance(body, dict) and "faultstring" in body:
         return str(body["faultstring"])
+    if isinstance(body, dict) and isinstance(message := body.get("message") or body.get("description"), str):
+        return message
     for value in body.values() if isinstance(body, dict) else ():
         if isinstance(value, dict) and value.get("message"):
             return str(value["message"])

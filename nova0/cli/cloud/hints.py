@@ -6,12 +6,18 @@ import re
 import shlex
 
 _COMMAND = re.compile(r"(?<![^\s`(])openstack (?=(?:[a-z]+ ){1,4}[a-z])")
+_RAISES_LIMIT = re.compile(r"(?<=an administrator runs `)(?=nova0 )")
 _ADMIN_ONLY = ("compute service", "volume service", "server migrate", "server set --state")
 
 
 def client(cloud: str) -> str:
     """Return the start of an `openstack` command line for a clouds.yaml entry."""
     return f"openstack --os-cloud {shlex.quote(cloud)}"
+
+
+def as_administrator(text: str) -> str:
+    """Select the administrator's credentials in each command of a message that raises a quota or a ratio."""
+    return _RAISES_LIMIT.sub("OS_CLOUD=nova0-admin ", text)
 
 
 def qualify(text: str, cloud: str, admin_cloud: str) -> str:

@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from nova0.cli.cloud import cells
+from nova0.cli.cloud import cells, kubernetes_quotas
 from nova0.cli.cloud.cloud import Cloud, NotFound
 from nova0.cli.failure import Failure
 
@@ -36,6 +36,8 @@ def configuration(cloud: Cloud, cell: str | None, *, allows_loopback: bool) -> t
         balancer |= {"create-monitor": True, "manage-security-groups": True}
         if not network_id:
             notes.append("there is no external network, so Services get no floating IP: see `nova0 network lan --help`")
+        with suppress(Failure):  # The file is valid even if the quotas cannot be read.
+            notes.append(kubernetes_quotas.note(cloud, cell, has_floating_ips=bool(network_id)))
     authority = _authority(cloud)
     name = f"kubernetes-{secrets.token_hex(4)}"
     body = {"application_credential": {"name": name, "roles": [{"name": "member"}]}}

@@ -3,6 +3,9 @@
 By default, the plan takes snapshots of a volume, or of every volume of a volume-backed server. A snapshot is lost if
 the volume's host is lost. Use --backups to create volume backups instead.
 
+A plan needs quota for one more copy than it keeps. If the project's plans will not fit its quotas, the command still
+creates the plan, and prints a warning with the command that raises them.
+
 Example:
     $ nova0 backup-plan add web1
     plan 3f2a9c1e: daily, the newest 7 are kept; the first backup starts in a minute
@@ -30,7 +33,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    import sys
+    from contextlib import suppress
+
     from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.failure import Failure
     from nova0.cli.output import show_json
     from nova0.cli.servers import servers
     from nova0.cli.volumes import volumes
@@ -50,4 +57,7 @@ def run(args: argparse.Namespace) -> int:
             f"plan {plan['id'][:8]}: {plan['period']}, the newest {args.keep} are kept; the first backup starts in a "
             "minute"
         )
+    with suppress(Failure):  # The plan exists, even if the controller is too old or too busy for this request.
+        if warning := cloud.get("nova0", "/backup-plan-quotas")["warning"]:
+            print(f"nova0: warning: {cloud.qualify_hints(warning)}", file=sys.stderr)
     return 0

@@ -17,7 +17,8 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.servers import servers
 
     cloud = Cloud.of(args)
-    plans = [plan | {"name": plan["id"][:8]} for plan in cloud.get("nova0", "/backup-plans")["backup_plans"]]
+    listed = cloud.get("nova0", "/backup-plans", all_projects=cloud.is_admin)["backup_plans"]
+    plans = [plan | {"name": plan["id"][:8]} for plan in listed]
     plan = servers.chosen(plans, args.plan, "backup plan")
     cloud.delete("nova0", f"/backup-plans/{plan['id']}")
     where = "volume backups" if plan["makes"] == "backup" else "volume list --snapshots"

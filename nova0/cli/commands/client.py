@@ -7,8 +7,8 @@ Each machine can log in to the servers that it launches. With --with-key, the co
 private SSH key, so that the other machine can log in to every server that was launched here, in any project.
 
 --kubernetes prints a cloud.conf for the OpenStack cloud controller manager and the Cinder CSI driver instead, and works
-on any client. Each run creates an application credential with the member role in your project. See
-docs/how-to/kubernetes.md.
+on any client. Each run creates an application credential with the member role in your project. The command also
+says how many more Services fit the project's quotas. See docs/how-to/kubernetes.md.
 
 Example:
     $ sudo nova0 client

@@ -76,6 +76,8 @@ def run(args: argparse.Namespace) -> int:
             show_json(made)
             return 0
         say(f"{_address(made)} forwards to port {port} of {server['name']}")
+        if "rule_error" in made:
+            say(f"the firewall rule was not added: {cloud.qualify_hints(made['rule_error'])}")
         if made["blocked"]:
             say(_note(cloud, made))
         return 0

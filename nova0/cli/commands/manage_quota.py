@@ -1,5 +1,7 @@
 """Show or set a project's compute and volume quotas in the database, whether or not the controller is running.
 
+While the controller runs, `nova0 quota` covers the quotas of all services.
+
 Example:
     $ sudo nova0 manage quota class instances=30 cores=-1 gigabytes=200
 """
@@ -15,10 +17,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    from nova0.cli.cloud import project_quotas
     from nova0.cli.failure import Failure
     from nova0.cli.store import offline
 
-    wanted = {name: value for name, _, value in (word.partition("=") for word in args.limits)}
+    wanted = project_quotas.assignments(args.limits)
     with offline.api(args) as api:
         project_id = api.named("/identity/v3/projects", args.project, "project")["id"]
         compute, volume = f"/v2.1/os-quota-sets/{project_id}", f"/volume/v3/os-quota-sets/{project_id}"

@@ -8,9 +8,11 @@ from nova0.controller.balancer.kinds import BALANCER, KINDS, Kind
 from nova0.controller.balancer.spec import SPEC
 from nova0.controller.balancer.tables import BalancerPartRow, BalancerRow
 from nova0.controller.caller import Caller, service_call, transactional
+from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import QuotaRow
 from nova0.controller.errors import Forbidden
-from nova0.controller.quota import declared
+from nova0.controller.quota import declared, remedy
+from nova0.controller.quota.enforcement import Excess
 
 _PREFIX = "lb_"  # The quotas of all services share one table.
 
@@ -19,9 +21,16 @@ def check(project_id: str, added: Iterable[Kind]) -> None:
     """Raise Forbidden if the project has too many of these kinds. Call this in the transaction that added them."""
     limits = _limits(project_id)
     for kind in (one for one in added if limits[one.name] >= 0):
-        rows = BalancerRow.select() if kind is BALANCER else BalancerPartRow.filter(kind=kind.name)
-        if rows.filter(project_id=project_id).count() > limits[kind.name]:
-            raise Forbidden(f"Quota exceeded for {kind.name}: the project's limit is {limits[kind.name]}.", "OverQuota")
+        count, limit = _count(project_id, kind), limits[kind.name]
+        if count > limit:
+            advice = remedy.for_project(project_id, [Excess(_PREFIX + kind.name, 0, count, limit)])
+            raise Forbidden(f"Quota exceeded for {kind.name}: the project's limit is {limit}. {advice}", "OverQuota")
+
+
+def report(context: RequestContext, project_id: str) -> declared.Report:
+    """Return the limits and the usage for `nova0 quota`."""
+    used = {_PREFIX + name: _count(project_id, kind) for name, kind in KINDS.items()}
+    return declared.Report(declared.limits_of(SPEC, project_id), used)
 
 
 @service_call("load-balancer GET /lbaas/quotas", needs="reader", resource="quota")
@@ -58,6 +67,11 @@ def update(caller: Caller, project_id: str, limits: Mapping[str, int | None]) ->
 @service_call("load-balancer DELETE /lbaas/quotas/{id}", needs="admin", resource="quota")
 def reset(caller: Caller, project_id: str) -> None:
     update(caller, project_id, dict.fromkeys(KINDS))
+
+
+def _count(project_id: str, kind: Kind) -> int:
+    rows = BalancerRow.select() if kind is BALANCER else BalancerPartRow.filter(kind=kind.name)
+    return int(rows.filter(project_id=project_id).count())
 
 
 def _limits(project_id: str) -> dict[str, int]:

@@ -55,7 +55,7 @@ def _run(plan_id: str, moment: float) -> int:
     plan = BackupPlanRow.one("id", plan_id)
     if plan is None:
         return 0
-    meant = _meant(plan)
+    meant = targets(plan)
     if not plan.tag and not meant:
         plan.delete_instance()
         return 0
@@ -88,7 +88,7 @@ def _run(plan_id: str, moment: float) -> int:
     return sum("operation" in run for run in begun.values())
 
 
-def _meant(plan: BackupPlanRow) -> dict[str, InstanceRow | VolumeRow]:
+def targets(plan: BackupPlanRow) -> dict[str, InstanceRow | VolumeRow]:
     """By id. A server whose root is a volume is meant as its volumes."""
     table, found, ids = InstanceRow, dict[str, InstanceRow | VolumeRow](), [plan.volume_id]
     if not plan.volume_id:

@@ -55,6 +55,7 @@ SPEC = ServiceSpec(
         "compute.shares",
     ),
     operations=("compute.operations",),
+    quota_report="quota.limits:report",
     quotas=(
         Quota("instances", 10, "Maximum servers per project. -1: no limit.", "servers"),
         Quota("cores", 20, "Maximum vCPUs per project.", "class:VCPU"),

@@ -8,7 +8,7 @@ from nova0.controller.caller import Caller, service_call, transactional
 from nova0.controller.db.identity_tables import ProjectRow
 from nova0.controller.dns.spec import SPEC
 from nova0.controller.errors import ApiError, BadRequest, Forbidden
-from nova0.controller.quota import declared, enforcement
+from nova0.controller.quota import declared, enforcement, remedy
 
 NAMES = [one.name.removeprefix("dns_") for one in SPEC.quotas]
 
@@ -19,17 +19,19 @@ def limits_of(project_id: str) -> dict[str, int]:
 
 def admit(project_id: str, **amounts: tuple[int, int]) -> None:
     """Raise ApiError inside a transaction unless each pair of a used and an additional amount fits."""
-    check(limits_of(project_id), **amounts)
+    check(project_id, limits_of(project_id), **amounts)
 
 
-def check(limits: Mapping[str, int], **amounts: tuple[int, int]) -> None:
+def check(project_id: str, limits: Mapping[str, int], **amounts: tuple[int, int]) -> None:
     """Raise ApiError unless each pair of a used and an additional amount fits these limits."""
     used, more = ({name: pair[index] for name, pair in amounts.items()} for index in (0, 1))
     for one in enforcement.exceeded(limits, more, lambda: used):
         message = (
             f"Quota exceeded for {one.resource}: {one.used + one.requested} are needed, and the limit is {one.limit}."
         )
-        raise ApiError(413, message, kind="over_quota")
+        # Other projects write to a shared zone, and they may not know the name of its owner.
+        advice = remedy.by_id(project_id, [one._replace(resource=f"dns_{one.resource}")])
+        raise ApiError(413, f"{message} {advice}", kind="over_quota")
 
 
 @service_call("dns GET /quotas/{id}", needs="reader", resource="quota")

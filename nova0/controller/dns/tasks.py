@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 from nova0.controller.caller import Caller, service_call, transactional
@@ -35,7 +36,7 @@ def import_zone(caller: Caller, raw: bytes, name: str = "", **columns: Any) -> Z
     try:
         with _imports.take(caller.project_id, timeout_s=0):
             with _parsers.take(caller.project_id):
-                found = offload(zone_file.read, raw, name, limits)
+                found = offload(zone_file.read, raw, name, partial(quotas.check, caller.project_id, limits))
                 sets = [one for by_type in found.sets.values() for one in by_type.values()]
                 encoded = offload(contents.encode, sets, found.ttl)
             return caller.store.write(closure)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Mapping
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -14,7 +14,7 @@ import dns.rdataclass
 import dns.tokenizer
 import dns.zonefile
 
-from nova0.controller.dns import contents, quotas, syntax
+from nova0.controller.dns import contents, syntax
 from nova0.controller.dns.syntax import Records
 from nova0.controller.dns.tables import RecordSetRow, ZoneRow, spelled
 from nova0.system import user_text
@@ -43,10 +43,10 @@ def write(zone: ZoneRow, rows: list[RecordSetRow]) -> str:
     return "\n".join([*lines, ""])
 
 
-def read(raw: bytes, name: str = "", limits: Mapping[str, int] | None = None) -> ZoneFile:
-    """Parse a file, or raise ValueError with the number of the first line that is bad or exceeds the quotas `limits`.
+def read(raw: bytes, name: str = "", check_quotas: Callable[..., None] | None = None) -> ZoneFile:
+    """Parse a file, or raise ValueError with the number of the first line that is bad or exceeds a quota.
 
-    `name` is needed if the file has none.
+    `name` is needed if the file has none. `check_quotas` receives the amounts that `quotas.check` takes.
     """
     text = user_text.decode(raw)
     lines, found, origin = text.content.split("\n"), ZoneFile(name and syntax.name(name), name), name
@@ -72,7 +72,7 @@ def read(raw: bytes, name: str = "", limits: Mapping[str, int] | None = None) ->
         raise ValueError("the file does not name its zone: add an $ORIGIN line, or give the name with --zone")
     tokens = _Tokenizer("\n".join([*lines, ""]))
     collector = _Collector(
-        found, origin, limits, is_from_cloudflare=bool(re.search(r"ns\.cloudflare\.com|cf_tags=", text.content))
+        found, origin, check_quotas, is_from_cloudflare=bool(re.search(r"ns\.cloudflare\.com|cf_tags=", text.content))
     )
     reader = dns.zonefile.Reader(
         tokens, dns.rdataclass.IN, collector, allow_directives={"$ORIGIN", "$TTL", "$GENERATE"}
@@ -145,11 +145,11 @@ class _Collector(dns.zonefile.RRsetsReaderTransaction):
     """Checks each record as it is read. The library's own zone would drop foreign names and duplicate CNAMEs."""
 
     def __init__(
-        self, found: ZoneFile, origin: str, limits: Mapping[str, int] | None, *, is_from_cloudflare: bool
+        self, found: ZoneFile, origin: str, check_quotas: Callable[..., None] | None, *, is_from_cloudflare: bool
     ) -> None:
         super().__init__(dns.zonefile.RRSetsReaderManager(), True, False)
         self._found, self._origin, self._is_from_cloudflare = found, origin, is_from_cloudflare
-        self._limits, self._set_bytes = limits, Counter[tuple[str, str]]()
+        self._check_quotas, self._set_bytes = check_quotas, Counter[tuple[str, str]]()
         self._count = self._bytes = self._distinct = 0
 
     def add(self, *args: Any) -> None:
@@ -197,9 +197,8 @@ class _Collector(dns.zonefile.RRsetsReaderTransaction):
             self._set_bytes[name, type] += contents.message_bytes(wire)
         row.ttl, records[wire] = min(row.ttl or 0, ttl), text
         contents.check_set_size(type, len(records), self._set_bytes[name, type])
-        if self._limits:
-            quotas.check(
-                self._limits,
+        if self._check_quotas:
+            self._check_quotas(
                 recordset_records=(0, len(records)),
                 zone_recordsets=(0, len(self._set_bytes)),
                 zone_records=(0, self._distinct),

@@ -255,7 +255,13 @@ class Transfer:
             self._foreign = glance_download.describe(url, token, wanted.requester, self._image, self._watch)
             url, self._format, self._properties = f"{url}/file", self._foreign.disk_format, self._foreign.properties
         with download.opened(url, self._watch, is_distribution=wanted.is_distribution, token=token) as (pieces, length):
-            counted = self._uploads.watched(owner, pieces, lambda: self._store.read(lambda: quota.room(owner)), length)
+            counted = self._uploads.watched(
+                owner,
+                pieces,
+                lambda: self._store.read(lambda: quota.room(owner)),
+                length,
+                lambda size: self._store.read(lambda: quota.size_remedy(owner, size)),
+            )
             checked = _verified(counted, self._digest, "os_hash_value") if self._digest else counted
             for value in self._wanted.checksums:
                 digest = Digest("sha512" if len(value) == 128 else "sha256", value.lower())

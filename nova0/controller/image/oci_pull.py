@@ -53,7 +53,8 @@ def pulled(
         download.check_size(size)
         storage.check_room(services.state_dir, size + unpacking.SPARE_BYTES)  # The archive is a second copy.
         if free is not None and in_progress > free:
-            raise quota.OverLimit(f"The image exceeds the rest of the quota {quota.SIZE}. {quota.REMEDY}")
+            remedy = services.store.read(lambda: quota.size_remedy(owner, in_progress))
+            raise quota.OverLimit(f"The image exceeds the rest of the quota {quota.SIZE}. {quota.REMEDY} {remedy}")
 
     with ExitStack() as stack:
         offload(shutil.rmtree, directory, True)

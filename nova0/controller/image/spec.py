@@ -30,6 +30,7 @@ SPEC = ServiceSpec(
     catalog=(Catalog("image", "glance", "/image"),),
     tables=("db.image_tables",),
     operations=("image.operations",),
+    quota_report="quota.images:report",
     quotas=(
         Quota("image_count_total", 100, "Maximum images per project. -1: no limit."),
         Quota("image_size_total", 102_400, "Maximum total image size per project, in MiB."),

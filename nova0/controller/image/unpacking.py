@@ -61,7 +61,9 @@ def unpacked(
         except runner.TooLarge as error:
             if limit != free:
                 raise
-            raise quota.OverLimit(f"{error}, which is the rest of the quota {quota.SIZE}. {quota.REMEDY}") from None
+            remedy = services.store.read(lambda: quota.size_remedy(image.owner or "", limit + 1))
+            message = f"{error}, which is the rest of the quota {quota.SIZE}. {quota.REMEDY} {remedy}"
+            raise quota.OverLimit(message) from None
         yield disks[0], hardware.image_properties()
 
 

@@ -5,8 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller import errors
+from nova0.controller.context import RequestContext
 from nova0.controller.network.resources import Resource, declared
 from nova0.controller.network.spec import SPEC
+from nova0.controller.quota import remedy
+from nova0.controller.quota.declared import Report
 from nova0.controller.quota.enforcement import effective_limits, exceeded
 
 
@@ -25,8 +28,16 @@ def used(project_id: str, resource: Resource) -> int:
     return int(table.select().where(table.project_id == project_id).count())
 
 
+def report(context: RequestContext, project_id: str) -> Report:
+    """Return the limits and the usage for `nova0 quota`."""
+    limits = of_project(project_id)
+    return Report(limits, {one.name: used(project_id, one) for one in declared() if one.name in limits})
+
+
 def check(resource: Resource, project_id: str) -> None:
     """Raise Conflict if one more such resource would exceed the quota of the project."""
-    if exceeded(of_project(project_id), {resource.name: 1}, lambda: {resource.name: used(project_id, resource)}):
+    limits = of_project(project_id)
+    if over := exceeded(limits, {resource.name: 1}, lambda: {resource.name: used(project_id, resource)}):
         kind = resource.title.lower().replace(" ", "_")
-        raise errors.Conflict(f"Quota exceeded for resources: ['{resource.name}'].", "OverQuota", resource=kind)
+        message = f"Quota exceeded for resources: ['{resource.name}']. {remedy.for_project(project_id, over)}"
+        raise errors.Conflict(message, "OverQuota", resource=kind)

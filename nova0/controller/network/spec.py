@@ -37,6 +37,7 @@ SPEC = ServiceSpec(
         "network.routing.tables",
         "network.wireguard.tables",
     ),
+    quota_report="network.quotas:report",
     quotas=(
         Quota("address_group", 10),
         Quota("floatingip", 50),

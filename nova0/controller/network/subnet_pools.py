@@ -41,7 +41,10 @@ def allocate(pool: SubnetPoolRow, project_id: str, wanted: Range | int) -> Range
     unit, what = (1, "addresses") if pool.ip_version == 4 else (1 << 64, "ranges of /64")
     if pool.default_quota is not None and has + size > pool.default_quota * unit:
         message = f"Per-tenant subnet pool prefix quota exceeded: {has // unit} of {pool.default_quota} {what} taken."
-        raise errors.Conflict(message, "SubnetPoolQuotaExceeded")
+        command = f"openstack subnet pool set --default-quota {-(-(has + size) // unit)} {pool.id}"
+        raise errors.Conflict(
+            f"{message} To raise the limit, the pool's owner runs `{command}`.", "SubnetPoolQuotaExceeded"
+        )
     prefixes = merged(pool.prefixes)
     if not isinstance(wanted, int):
         if not covers(prefixes, wanted):

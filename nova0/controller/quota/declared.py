@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass, field
 
 from oslo_config import cfg
 
@@ -21,6 +22,15 @@ declare(
     ],
     group="quota",
 )
+
+
+@dataclass(frozen=True)
+class Report:
+    """A project's limits and usage in one service. `stored_names` has the limits that are stored under another name."""
+
+    limits: Mapping[str, int]
+    used: Mapping[str, int]
+    stored_names: Mapping[str, str] = field(default_factory=dict)
 
 
 def defaults(spec: ServiceSpec) -> dict[str, int]:

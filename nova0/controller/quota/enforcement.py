@@ -9,6 +9,7 @@ from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.sql.connection import DATABASE
 
 UNLIMITED = -1
+MAX_LIMIT = 2**31 - 1
 _OVERRIDES = """
     SELECT CASE WHEN owner_id = '' THEN 0 ELSE 2 END AS priority, region_id, resource_name, value FROM unified_limit
         WHERE owner_id IN ('', ?) AND service_id IN {services}

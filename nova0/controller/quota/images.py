@@ -13,10 +13,11 @@ from typing import Any
 
 from peewee import fn
 
+from nova0.controller.context import RequestContext
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.errors import ApiError
-from nova0.controller.quota import declared
-from nova0.controller.quota.enforcement import UNLIMITED, exceeded
+from nova0.controller.quota import declared, remedy
+from nova0.controller.quota.enforcement import UNLIMITED, Excess, exceeded
 from nova0.controller.specs import registry
 
 MIB = 1 << 20
@@ -45,6 +46,17 @@ def used_by(project_id: str) -> dict[str, int]:
     return {COUNT: count, SIZE: -(-size // MIB)}
 
 
+def report(context: RequestContext, project_id: str) -> declared.Report:
+    """Return the limits and the usage for `nova0 quota`."""
+    return declared.Report(limits_of(project_id), used_by(project_id))
+
+
+def size_remedy(project_id: str, more_bytes: int) -> str:
+    """Return the sentence with the command that makes so many more bytes fit."""
+    over = Excess(SIZE, -(-more_bytes // MIB), used_by(project_id)[SIZE], limits_of(project_id)[SIZE])
+    return remedy.for_project(project_id, [over])
+
+
 def staged_by(project_id: str) -> int:
     """MiB of those that wait for their import, or are in it."""
     return -(-_used(project_id, ImageRow.status.in_(("uploading", "importing")))[1] // MIB)
@@ -64,8 +76,11 @@ def properties(project_id: str, before: dict[str, Any], after: dict[str, Any]) -
         (BYTES, _length, "the bytes of image properties"),
     ):
         number, limit = measure(after), limits[name]
-        if exceeded(limits, {name: number}) and number > measure(before):
-            raise OverLimit(f"The limit has been exceeded on {what} ({name}). Attempted: {number}, Maximum: {limit}.")
+        if (over := exceeded(limits, {name: number})) and number > measure(before):
+            raise OverLimit(
+                f"The limit has been exceeded on {what} ({name}). Attempted: {number}, Maximum: {limit}. "
+                + remedy.for_project(project_id, over)
+            )
 
 
 def bytes_more(project_id: str, size: int) -> None:
@@ -110,13 +125,23 @@ class Uploads:
         pieces: Iterable[bytes],
         room: Callable[[], int | None],
         length: int | None,
+        remedy_for: Callable[[int], str] = lambda size: "",
     ) -> Generator[bytes, None, None]:
         """The pieces as they come. Raises OverLimit before the first where the known `length` does not fit beside what
-        others of the project have said, later where no length was said. `room` asks the store."""
+        others of the project have said, later where no length was said. `room` asks the store, and so does
+        `remedy_for`, which calls `size_remedy`."""
+
+        def check(left: int | None, under_way: int, more: int) -> None:
+            if left is not None and under_way + more > left:
+                raise OverLimit(
+                    f"Project {project_id} is over a limit for [Resource {SIZE}: {max(0, left) >> 20} MiB are left, "
+                    f"{under_way >> 20} MiB are being uploaded]. {REMEDY} {remedy_for(under_way + more)}"
+                )
+
         counted = came = looked_at = 0
         try:
             left, counted = room(), length or 0
-            self._check(project_id, left, self.add(project_id, counted) - counted, length or 1)
+            check(left, self.add(project_id, counted) - counted, length or 1)
             for piece in pieces:
                 came += len(piece)
                 if came > counted:
@@ -124,17 +149,10 @@ class Uploads:
                     counted = came
                     if came - looked_at >= LOOK_BYTES:
                         looked_at = came
-                        self._check(project_id, room(), self.add(project_id, 0), 0)
+                        check(room(), self.add(project_id, 0), 0)
                 yield piece
         finally:
             self.add(project_id, -counted)
-
-    def _check(self, project_id: str, room: int | None, under_way: int, more: int) -> None:
-        if room is not None and under_way + more > room:
-            raise OverLimit(
-                f"Project {project_id} is over a limit for [Resource {SIZE}: {max(0, room) >> 20} MiB are left, "
-                f"{under_way >> 20} MiB are being uploaded]. {REMEDY}"
-            )
 
 
 def _used(project_id: str, *conditions: Any) -> tuple[int, int]:
@@ -154,5 +172,5 @@ def _length(properties: dict[str, Any]) -> int:
 def _over(project_id: str, name: str, limit: int, used: int, more: int) -> OverLimit:
     return OverLimit(
         f"Project {project_id} is over a limit for [Resource {name} is over limit of {limit} due to current usage "
-        f"{used} and delta {more}]. {REMEDY}"
+        f"{used} and delta {more}]. {REMEDY} {remedy.for_project(project_id, [Excess(name, more, used, limit)])}"
     )

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from nova0.config import CONF
+from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import KeypairRow, QuotaRow, UserQuotaRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.quota import declared
@@ -102,6 +103,12 @@ def used_by(project_id: str, user_id: str | None = None) -> Used:
     statement, whose = (_USED_BY_USER, (project_id, user_id)) if user_id else (_USED_BY_PROJECT, (project_id,))
     [(count, cores, ram, more_cores, more_ram, groups)] = DATABASE.rows(statement, whose * 3)
     return Used(instances=int(count), cores=int(cores + more_cores), ram=int(ram + more_ram), server_groups=int(groups))
+
+
+def report(context: RequestContext, project_id: str) -> declared.Report:
+    """Return the limits and the usage for `nova0 quota`."""
+    found = limits_of(project_id)
+    return declared.Report({name: found[name] for name in RESOURCES}, vars(used_by(project_id)))
 
 
 def keypairs_of(user_id: str) -> int:

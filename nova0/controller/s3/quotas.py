@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from nova0.controller.caller import Caller, service_call, transactional
+from nova0.controller.context import RequestContext
 from nova0.controller.db.identity_tables import ProjectRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.errors import AwsError, Forbidden
 from nova0.controller.identity.rows import get_row
-from nova0.controller.quota import declared
-from nova0.controller.quota.enforcement import exceeded
+from nova0.controller.quota import declared, remedy
+from nova0.controller.quota.enforcement import Excess, exceeded
 from nova0.controller.s3.spec import SPEC
 
 MIB = 1 << 20
@@ -22,9 +23,17 @@ def check(project_id: str, *, buckets: int = 0, objects: int = 0, size: int = 0)
     wanted = {BUCKETS: buckets, OBJECTS: objects, SIZE: size}
     for over in exceeded(limits | {SIZE: limits[SIZE] * MIB}, wanted, lambda: _usage(project_id)):
         message = f"The project's quota {over.resource} is {limits[over.resource]}. An administrator can raise it."
+        needed = -(-(over.used + over.requested) // (MIB if over.resource == SIZE else 1))
+        # Other accounts write to a shared bucket, and they may not know the name of its owner.
+        message += f" {remedy.by_id(project_id, [Excess(over.resource, needed, 0, limits[over.resource])])}"
         if over.resource == BUCKETS:
             raise AwsError("TooManyBuckets", message)
         raise AwsError("QuotaExceeded", message, 403)
+
+
+def report(context: RequestContext, project_id: str) -> declared.Report:
+    """Return the limits and the usage for `nova0 quota`."""
+    return declared.Report(**_describe(project_id))
 
 
 @service_call("compute GET /s3-quotas/{id}", needs="reader", resource="quota")

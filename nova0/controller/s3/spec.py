@@ -23,6 +23,7 @@ SPEC = ServiceSpec(
     catalog=(Catalog("object-store-s3", "s3", is_fallback=True),),
     calls={"s3 GET": "reader", "s3 PUT": "member", "s3 DELETE": "member"},
     tables=("s3.tables",),
+    quota_report="s3.quotas:report",
     quotas=(
         Quota("s3_buckets", 100, "Maximum S3 buckets per project. -1: no limit."),
         Quota("s3_objects", 1_000_000, "Maximum S3 objects per project."),

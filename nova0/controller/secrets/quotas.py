@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from nova0.controller.caller import Caller, service_call, transactional
+from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import QuotaRow
 from nova0.controller.db.identity_tables import ProjectRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.errors import Forbidden, NotFound
-from nova0.controller.quota import declared, enforcement
+from nova0.controller.quota import declared, enforcement, remedy
 from nova0.controller.secrets.spec import SPEC
 from nova0.controller.secrets.tables import SecretRow
 
@@ -24,14 +25,17 @@ _USAGE = """
 
 def admit(project_id: str, *, secrets: int = 0, containers: int = 0, size: int = 0) -> None:
     """Delete the project's expired secrets, and raise Forbidden unless the additions fit. `size` is in bytes."""
-
-    def usage() -> dict[str, int]:
-        return dict(zip(NAMES, map(int, DATABASE.rows(_USAGE, (project_id, project_id))[0]), strict=True))
-
     SecretRow.delete().where(SecretRow.project_id == project_id, SecretRow.expires_at <= now()).execute()
     requested = dict(zip(NAMES, (secrets, containers, (size + 1023) // 1024), strict=True))
-    for name, _, used, limit in enforcement.exceeded(declared.limits_of(SPEC, project_id), requested, usage):
-        raise Forbidden(f"Quota exceeded for {name}: the project uses {used} of {limit}.", "OverQuota")
+    if over := enforcement.exceeded(declared.limits_of(SPEC, project_id), requested, lambda: _usage(project_id)):
+        name, _, used, limit = over[0]
+        advice = remedy.for_project(project_id, over)
+        raise Forbidden(f"Quota exceeded for {name}: the project uses {used} of {limit}. {advice}", "OverQuota")
+
+
+def report(context: RequestContext, project_id: str) -> declared.Report:
+    """Return the limits and the usage for `nova0 quota`."""
+    return declared.Report(declared.limits_of(SPEC, project_id), _usage(project_id))
 
 
 def overrides() -> dict[str, dict[str, int]]:
@@ -49,3 +53,7 @@ def replace(caller: Caller, project_id: str, limits: Mapping[str, int | None]) -
     if ProjectRow.one("id", project_id) is None:
         raise NotFound.of("Project", project_id)
     declared.change(project_id, {name: limits.get(name) for name in NAMES})
+
+
+def _usage(project_id: str) -> dict[str, int]:
+    return dict(zip(NAMES, map(int, DATABASE.rows(_USAGE, (project_id, project_id))[0]), strict=True))

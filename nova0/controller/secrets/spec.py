@@ -27,6 +27,7 @@ SPEC = ServiceSpec(
         Owned("secret containers", "secret_container", "secrets.containers:delete", quota="secret_containers"),
         Owned("secrets", "secret", "secrets.service:delete", quota="secrets"),
     ),
+    quota_report="secrets.quotas:report",
     quotas=(
         Quota("secrets", 1000, "Maximum secrets per project."),
         Quota("secret_containers", 1000, "Maximum secret containers per project."),

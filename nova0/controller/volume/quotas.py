@@ -7,11 +7,12 @@ from __future__ import annotations
 
 from collections import Counter
 
+from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import QuotaRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.errors import ApiError
-from nova0.controller.quota import declared
-from nova0.controller.quota.enforcement import UNLIMITED, effective_limits, exceeded
+from nova0.controller.quota import declared, remedy
+from nova0.controller.quota.enforcement import UNLIMITED, Excess, effective_limits, exceeded
 from nova0.controller.volume import types
 from nova0.controller.volume.spec import SPEC
 from nova0.controller.volume.tables import NO_PROJECT
@@ -86,28 +87,28 @@ def check(
     kept_as = resources([type])
     limits, used = limits_of(project_id, kept_as), used_by(project_id, kept_as)
     size_gb = size_gb or (gigabytes if volumes == 1 and not snapshots and not type_only else 0)
-    if exceeded(limits, {"per_volume_gigabytes": size_gb}):
-        raise OverQuota(
-            f"VolumeSizeExceedsLimit: Requested volume size {size_gb}G is larger than maximum allowed limit "
-            f"{limits['per_volume_gigabytes']}G."
-        )
+    requested = {"per_volume_gigabytes": size_gb}
     for what, more in (("gigabytes", gigabytes), ("volumes", volumes), ("snapshots", snapshots)):
-        for name in (what, f"{what}_{type.name}")[type_only:]:
-            if exceeded(limits, {name: more}, lambda: used):
-                raise OverQuota(_message(what, name, more, used[name], limits[name]))
+        requested |= dict.fromkeys((what, f"{what}_{type.name}")[type_only:], more)
+    if over := exceeded(limits, requested, lambda: used):
+        raise OverQuota(f"{_message(over[0])} {remedy.for_project(project_id, over)}")
 
 
 def check_backup(project_id: str, size_gb: int) -> None:
     """Whether the project may have one more backup, of a volume of that size. Raises OverQuota."""
     kept_as = resources([])
     limits, used = limits_of(project_id, kept_as), used_by(project_id, kept_as)
-    if exceeded(limits, {"backup_gigabytes": size_gb}, lambda: used):
-        raise OverQuota(
-            "VolumeBackupSizeExceedsAvailableQuota: Requested backup exceeds allowed backup_gigabytes quota. Requested "
-            f"{size_gb}G, quota is {limits['backup_gigabytes']}G and {used['backup_gigabytes']}G has been consumed."
-        )
-    if exceeded(limits, {"backups": 1}, lambda: used):
-        raise OverQuota(f"BackupLimitExceeded: Maximum number of backups allowed ({limits['backups']}) exceeded.")
+    if over := exceeded(limits, {"backup_gigabytes": size_gb, "backups": 1}, lambda: used):
+        raise OverQuota(f"{_message(over[0])} {remedy.for_project(project_id, over)}")
+
+
+def report(context: RequestContext, project_id: str) -> declared.Report:
+    """Return the limits and the usage for `nova0 quota`. It omits the types that the caller cannot use."""
+    usable = resources([row for row in types.everything() if types.is_usable(row, context)])
+    stored_names = {name: stored for name, stored in usable.items() if name not in UNBUILT}
+    limits, used = limits_of(project_id, stored_names), used_by(project_id, stored_names)
+    del used["per_volume_gigabytes"]
+    return declared.Report(limits, used, stored_names)
 
 
 def forget_limits(project_id: str) -> None:
@@ -120,7 +121,19 @@ def forget_type(type_id: str) -> None:
     QuotaRow.delete().where(QuotaRow.resource.in_([f"{what}_{type_id}" for what in COUNTED])).execute()
 
 
-def _message(what: str, name: str, more: int, used: int, limit: int) -> str:
+def _message(over: Excess) -> str:
+    """Return Cinder's text for an exceeded quota."""
+    name, more, used, limit = over
+    if name == "per_volume_gigabytes":
+        return f"VolumeSizeExceedsLimit: Requested volume size {more}G is larger than maximum allowed limit {limit}G."
+    if name == "backup_gigabytes":
+        return (
+            "VolumeBackupSizeExceedsAvailableQuota: Requested backup exceeds allowed backup_gigabytes quota. Requested "
+            f"{more}G, quota is {limit}G and {used}G has been consumed."
+        )
+    if name == "backups":
+        return f"BackupLimitExceeded: Maximum number of backups allowed ({limit}) exceeded."
+    what = name.partition("_")[0]
     if what == "gigabytes":
         return (
             f"VolumeSizeExceedsAvailableQuota: Requested volume or snapshot exceeds allowed {name} quota. "

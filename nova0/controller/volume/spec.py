@@ -48,6 +48,7 @@ SPEC = ServiceSpec(
     ),
     tables=("volume.tables", "volume.type_tables"),
     operations=("volume.operations",),
+    quota_report="volume.quotas:report",
     quotas=(
         Quota("volumes", 10, "Maximum volumes per project."),
         Quota("snapshots", 10, "Maximum volume snapshots per project."),

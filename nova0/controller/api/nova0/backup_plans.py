@@ -23,9 +23,16 @@ _FIELDS = {
 }
 
 
-@route("GET", "/backup-plans", needs="reader", returns={"backup_plans": object})
+@route("GET", "/backup-plans", needs="reader", query={"all_projects": v.BOOLEAN}, returns={"backup_plans": object})
 def index(request: Request) -> dict[str, Any]:
-    return {"backup_plans": request.store.read(lambda: [_view(request, plan) for plan in service.of_project(request)])}
+    listed = service.of_all_projects if v.truth(request.query.get("all_projects")) else service.of_project
+    return {"backup_plans": request.store.read(lambda: [_view(request, plan) for plan in listed(request)])}
+
+
+@route("GET", "/backup-plan-quotas", needs="reader", returns={"warning": object})
+def quota_warning(request: Request) -> dict[str, Any]:
+    """Say which quotas the project's plans will exceed, and how to raise them. The warning is null if they fit."""
+    return {"warning": service.quota_warning(request)}
 
 
 @route(
@@ -54,5 +61,5 @@ def _view(request: Request, plan: BackupPlanRow) -> dict[str, Any]:
         }
         for id, run in plan.runs.items()
     ]
-    shown = {name: getattr(plan, name) for name in ("id", *_FIELDS)}
+    shown = {name: getattr(plan, name) for name in ("id", "project_id", *_FIELDS)}
     return shown | {"backup_type": backup_plans.backup_type(plan), "last_runs": runs}

@@ -31,7 +31,8 @@ def index(request: Request) -> dict[str, Any]:
 def create(request: Request) -> dict[str, Any]:
     """Answers when the host listens: the controller's machine if that is a host, else the one that has the server now;
     an administrator may name another. 409 the port is taken, 503 that host cannot listen."""
-    return {"exposed_port": _view(request, service.create(request, **request.body["exposed_port"]))}
+    exposed, rule_error = service.create(request, **request.body["exposed_port"])
+    return {"exposed_port": _view(request, exposed) | ({"rule_error": rule_error} if rule_error else {})}
 
 
 @route("DELETE", "/exposed-ports/<exposed_id>", needs="member", success=204)

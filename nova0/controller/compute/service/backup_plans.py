@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from nova0.controller.caller import Caller, service_call, transactional
+from nova0.controller.compute import backup_plan_quotas
 from nova0.controller.db.compute_tables import BackupPlanRow
 from nova0.controller.errors import BadRequest, Conflict, Forbidden, NotFound
 from nova0.controller.servers import instances
@@ -64,6 +65,24 @@ def delete(caller: Caller, plan_id: str) -> None:
     if plan is None or not caller.context.can_see(plan.project_id):
         raise NotFound.of("Backup plan", plan_id)
     plan.delete_instance()
+
+
+@service_call("compute GET /backup-plan-quotas", needs="reader", resource="backup_plan")
+def quota_warning(caller: Caller) -> str | None:
+    """Return a warning with a remedy if the project's plans will exceed a quota."""
+
+    def transaction() -> str | None:
+        over = backup_plan_quotas.shortfalls(caller.project_id, of_project(caller))
+        return backup_plan_quotas.warning(caller.project_id, over) if over else None
+
+    return caller.store.read(transaction)
+
+
+def of_all_projects(caller: Caller) -> list[BackupPlanRow]:
+    """Return every plan, inside a transaction. Raise Forbidden unless the caller is an administrator."""
+    if not caller.context.is_admin:
+        raise Forbidden("all_projects: only an administrator can list the backup plans of other projects.")
+    return list(BackupPlanRow.select().order_by(BackupPlanRow.created_at, BackupPlanRow.id))
 
 
 def of_project(caller: Caller) -> list[BackupPlanRow]:

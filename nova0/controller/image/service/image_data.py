@@ -77,7 +77,13 @@ def _receive(
         storage.receive(
             state_dir,
             image_id,
-            uploads.watched(owner, blocks, lambda: caller.store.read(lambda: quota.room(owner)), length),
+            uploads.watched(
+                owner,
+                blocks,
+                lambda: caller.store.read(lambda: quota.room(owner)),
+                length,
+                lambda size: caller.store.read(lambda: quota.size_remedy(owner, size)),
+            ),
             length,
             saving=_saving(caller, image_id, to_stage),
             done=done,

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
 from urllib.parse import urlsplit
@@ -52,11 +51,11 @@ def create(
     host_port: int | None = None,
     host: str | None = None,
     add_rule: bool = False,
-) -> ExposedPort:
+) -> tuple[ExposedPort, str | None]:
     """Expose a server's TCP port and return once the host listens.
 
     With `add_rule`, missing rules go into the server's own security group. If the quota forbids that, the port is
-    reported as blocked.
+    reported as blocked, and the second result is the quota's refusal.
     """
     if host is not None and not caller.context.is_admin:
         raise Forbidden("host: only an administrator can choose the listening host.")
@@ -87,10 +86,13 @@ def create(
             if not is_listening:
                 caller.store.write(partial(exposure.remove_all, "id", row.id))
         if is_listening:
-            if add_rule:
-                with suppress(Conflict):
+            rule_error = None
+            try:
+                if add_rule:
                     notify_hosts(caller, caller.store.write(partial(_allow, row.id)))
-            return caller.store.read(partial(_describe, caller, [row], {row.host}))[0]
+            except Conflict as error:
+                rule_error = error.message
+            return caller.store.read(partial(_describe, caller, [row], {row.host}))[0], rule_error
         barred.add(row.host_port)
     raise Conflict(
         f"The first {MAX_ATTEMPTS} unallocated ports on the host are in use by other programs: specify a host port."

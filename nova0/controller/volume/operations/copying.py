@@ -30,8 +30,10 @@ CopyStateT = TypeVar("CopyStateT", bound=CopyState)
 
 
 class Copying(VolumeOperation[CopyStateT]):
-    def copy_step(self, disk_format: CopyFormat, most_bytes: int, snapshot_id: str | None = None) -> Done | RetryAfter:
-        """Its host makes the copy, and gives up as soon as that is over `most_bytes`."""
+    def copy_step(
+        self, disk_format: CopyFormat, most_bytes: int, snapshot_id: str | None = None, remedy: str = ""
+    ) -> Done | RetryAfter:
+        """Its host makes the copy, and gives up as soon as that is over `most_bytes`. `remedy` then ends the error."""
         if self.state.max_bytes is None:  # so that it is the same call after a restart
             self.state.max_bytes = min(most_bytes, 1 << 48)
             self.write(lambda: OperationRow.change({"uuid": self.row.uuid}, data=self.data))
@@ -45,7 +47,7 @@ class Copying(VolumeOperation[CopyStateT]):
                 raise
             raise Failed(
                 f"The volume data exceeds the {most_bytes // 2**20} MiB allowed by the quota and the free space in "
-                "image storage: delete images or backups, or ask an administrator."
+                f"image storage: delete images or backups, or ask an administrator. {remedy}".rstrip()
             ) from error
 
     def drop_copy(self) -> None:

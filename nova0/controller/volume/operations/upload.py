@@ -33,11 +33,15 @@ class Upload(Copying[UploadState], ImageUpload[UploadState]):
     during = ("uploading",)
 
     def act(self) -> Done | RetryAfter:
-        allowed = self.context.store.read(
-            lambda: image_quota.room(ImageRow.known("id", self.state.image_id).owner or "")
-        )
+        def read_quota() -> tuple[int | None, str]:
+            owner = ImageRow.known("id", self.state.image_id).owner or ""
+            return image_quota.room(owner), image_quota.size_remedy(owner, self.stored().size_gb << 30)
+
+        allowed, remedy = self.context.store.read(read_quota)
         free = storage.room(self.context.state_dir) // 2  # it lies there twice while it is taken in
-        return self.copy_step(self.state.format, free if allowed is None else max(0, min(free, allowed)))
+        if allowed is None or allowed > free:
+            return self.copy_step(self.state.format, free)
+        return self.copy_step(self.state.format, max(0, allowed), remedy=remedy)
 
     def offered(self, peer: str) -> FileOffer:
         return self.tell(VolumeAPI.offer_copy, self.state.copy_id, peer)

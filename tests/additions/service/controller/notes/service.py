@@ -10,7 +10,7 @@ from nova0.controller.notes.tables import NoteRow
 
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.errors import Conflict, NotFound
-from nova0.controller.quota import declared, enforcement
+from nova0.controller.quota import declared, enforcement, remedy
 
 
 @service_call("notes POST /notes", needs="member", resource="note")
@@ -20,7 +20,8 @@ def create(caller: Caller, title: str, text: str) -> NoteRow:
     def transaction() -> NoteRow:
         used = {"notes": NoteRow.select().where(NoteRow.project_id == project_id).count()}
         for excess in enforcement.exceeded(declared.limits_of(SPEC, project_id), {"notes": 1}, lambda: used):
-            raise Conflict(f"The quota of {excess.limit} notes is exceeded.", "OverQuota")
+            advice = remedy.for_project(project_id, [excess])
+            raise Conflict(f"The quota of {excess.limit} notes is exceeded. {advice}", "OverQuota")
         return NoteRow.create(id=id, project_id=project_id, title=title)
 
     with files.written(caller.services.state_dir, id, text):
