@@ -64,7 +64,7 @@ def test_the_lan_is_set_up_and_a_member_launches_a_distribution_on_it(cloud, vis
     tab.click("Copy")
     assert tab.page.evaluate("navigator.clipboard.readText()") == "ssh debian@192.0.2.201"
 
-    tab.do("Disconnect from the LAN")
+    tab.do("Remove the LAN address")
     expect(tab.card("Connect")).to_contain_text("nova0 shell web")
     tab.go("launch")
     expect(tab.main.locator(".tile", has_text="Debian").first).to_contain_text("downloaded")
@@ -85,7 +85,7 @@ def test_ports_rules_volumes_and_backups_are_managed_on_the_server_page(cloud, v
     tab.answer({"ports": "443", "remote_ip_prefix": "nowhere"})
     expect(invalid_field(tab.dialog)).to_contain_text("Source")
     tab.answer({"remote_ip_prefix": "198.51.100.0/24"})
-    tab.do("Stop exposing port 22")
+    tab.do("Remove the exposed port 22")
     expect(firewall.get_by_role("row", name="TCP")).to_have_text([re.compile("443.*198.51.100.0/24")])
 
     tab.do("Add a volume", {"size": "2"})

@@ -1,9 +1,10 @@
 // The frame around the screens. Each screen is a module that is loaded when it is first opened: see docs/reference/web-ui.md.
-import { address, identity, may, ownProjects, send, session, signOut, switchProject } from "./api.js";
+import { address, identity, may, ownProjects, send, session, signOut } from "./api.js";
 import { ask, attempt, Dialogs, FieldError, forgetAll, toast } from "./dialog.js";
 import { Icon } from "./icons.js";
 import { language, LANGUAGES, setLanguage, t } from "./language.js";
 import { connection, isAtWork, useData } from "./live.js";
+import { EmptyProject, enterProject } from "./screens/empty_project.js";
 import { SignIn } from "./screens/sign_in.js";
 import { html, isPhone, render, route, stored, useEffect, useErrorBoundary, useRef, useState } from "./view.js";
 
@@ -79,15 +80,13 @@ function leave() {
 
 async function chooseProject({ target }) {
   try {
-    if (isAtWork()) throw new Error(t("A task is still running in this tab. Wait for it to finish, or switch projects in another tab."));
-    await switchProject(target.value);
+    await enterProject(target.value);
   } finally {
     target.value = session.value?.project.id;
   }
 }
 
-function Header({ user, project, isMenuOpen, toggleMenu }) {
-  const projects = useData(["identity"], ownProjects).data ?? [project];
+function Header({ user, project, projects = [project], isMenuOpen, toggleMenu }) {
   const state = connection.use();
   const words = { connecting: t("Connecting"), live: t("Live"), offline: t("Disconnected: data may be out of date") };
   return html`<header>
@@ -148,6 +147,8 @@ function Frame({ user, project }) {
   const [first, ...words] = route.use();
   const name = first || "overview";
   const main = useRef();
+  const projects = useData(["identity"], ownProjects).data;
+  const isProjectList = Object.hasOwn(screens(), name) && !words.length;
   const [isMenuOpen, setMenuOpen] = useState(false);
   useEffect(() => {
     main.current.focus({ preventScroll: true });
@@ -157,13 +158,16 @@ function Frame({ user, project }) {
     html`<a href="#/${word}" aria-current=${word === name && "page"} onClick=${() => setMenuOpen(false)}><${Icon} name=${word} />${title}</a>`);
   return html`<div class="frame" onKeyDown=${(event) => event.key === "Escape" && setMenuOpen(false)}>
     <button class="skip" onClick=${() => main.current.focus()}>${t("Skip to the content")}</button>
-    <${Header} user=${user} project=${project} isMenuOpen=${isMenuOpen} toggleMenu=${() => setMenuOpen(!isMenuOpen)} />
+    <${Header} user=${user} project=${project} projects=${projects} isMenuOpen=${isMenuOpen} toggleMenu=${() => setMenuOpen(!isMenuOpen)} />
     <div class="side ${isMenuOpen ? "open" : ""}" id="menu"><nav aria-label=${t("Navigation")}>
       <a class="brand" href="#/" onClick=${() => setMenuOpen(false)}>nova0</a>
       ${links(screens())} ${may("admin") && html`<small>${t("Administration")}</small>${links(adminScreens())}`}
       ${isPhone.use() && html`<${Account} user=${user} />`}
     </nav></div>
-    <main ref=${main} tabindex="-1"><${Opened} key=${name} name=${name} words=${words} /></main>
+    <main ref=${main} tabindex="-1">
+      ${isProjectList && html`<${EmptyProject} project=${project} own=${projects} />`}
+      <${Opened} key=${name} name=${name} words=${words} />
+    </main>
     <footer><${Preferences} /></footer>
   </div>`;
 }

@@ -6,6 +6,7 @@ import { html, isPhone, useLayoutEffect, useRef, useState } from "./view.js";
 import { Empty, Menu } from "./widgets.js";
 
 const ROW_PX = 48; // The row height in page.css.
+const BELOW_PX = 24; // In a long table, each cell below a row adds this height.
 const MAX_DRAWN_ROWS = 60; // A longer table draws only the visible rows.
 const SPARE_ROWS = 6; // The rows that are drawn above and below the visible ones.
 const MAX_ROWS_WITHOUT_SEARCH = 5; // This applies to brief tables.
@@ -38,6 +39,7 @@ function sorted(rows, column, isDescending) {
 
 /**
  * Each column is {title, cell(row), class}, and falsy columns are omitted. The class "wide" is hidden on a phone.
+ * There, a column with `isBelow` gets a line of its own below each row, across the whole table.
  * `text(row)` gives the text of a cell that is a component, and `order(row)` gives a number to sort by.
  * `toolbar` and a column's `title` may be functions of the rows that match the search.
  * `empty` holds the properties of `Empty`. A `compact` table belongs inside a card or a dialog, and a `brief` one is
@@ -50,20 +52,34 @@ export function Table({ label, columns, rows: all, empty, brief, compact = brief
   const [sort, setSort] = useState({});
   const shown = columns.filter(Boolean);
   const rows = sorted(filtered(all, shown, search, keywords), shown[sort.at], sort.isDescending);
-  const scrolled = () => setTop(Math.floor((box.current?.scrollTop ?? 0) / ROW_PX));
+  const below = isPhone.use() ? shown.filter((column) => column.isBelow) : [];
+  const beside = shown.filter((column) => !below.includes(column));
+  const rowPx = ROW_PX + below.length * BELOW_PX;
+  const scrolled = () => setTop(Math.floor((box.current?.scrollTop ?? 0) / rowPx));
   useLayoutEffect(scrolled, [rows.length]);
   if (!all.length && !search) return html`<${Empty} compact=${compact} ...${empty ?? { title: t("Nothing yet.") }} />`;
 
   const isLong = rows.length > MAX_DRAWN_ROWS;
-  const count = isLong ? Math.ceil(innerHeight / ROW_PX) + 2 * SPARE_ROWS : rows.length;
+  const count = isLong ? Math.ceil(innerHeight / rowPx) + 2 * SPARE_ROWS : rows.length;
   const first = Math.max(Math.min(top - SPARE_ROWS, rows.length - count), 0);
-  const gap = (lines) => lines > 0 && html`<tr aria-hidden="true" style=${{ height: `${lines * ROW_PX}px` }}></tr>`;
-  function heading(column, at) {
+  const gap = (hidden) => hidden > 0 && html`<tr aria-hidden="true" style=${{ height: `${hidden * rowPx}px` }}></tr>`;
+  function heading(column) {
+    const at = shown.indexOf(column);
     if (!hasData(column)) return html`<th class=${column.class}>${column.title.call?.(null, rows) ?? column.title}</th>`;
     const isSorted = sort.at === at;
     return html`<th class=${column.class} aria-sort=${isSorted ? (sort.isDescending ? "descending" : "ascending") : null}>
       <button type="button" onClick=${() => setSort({ at, isDescending: isSorted && !sort.isDescending })}>${column.title}</button>
     </th>`;
+  }
+  function lines(row, at) {
+    const [key, index] = [row.id ?? row.name ?? at, at * (1 + below.length) + 2];
+    const span = beside.filter((column) => column.class !== "wide").length;
+    return [
+      html`<tr key=${key} aria-rowindex=${index}>${beside.map((column) => html`<td class=${column.class}>${column.cell(row, compact)}</td>`)}</tr>`,
+      ...below.map((column, line) => html`<tr key=${`${key} ${line}`} aria-rowindex=${index + line + 1}>
+        <td class="below" colspan=${span}><span class="unseen">${column.title}: </span>${column.cell(row, compact)}</td>
+      </tr>`),
+    ];
   }
   return html`<div class="list ${compact ? "compact" : ""}">
     ${(!brief || search || all.length > MAX_ROWS_WITHOUT_SEARCH) && html`<div class="toolbar">
@@ -74,13 +90,11 @@ export function Table({ label, columns, rows: all, empty, brief, compact = brief
       ${toolbar?.(rows)}
     </div>`}
     ${rows.length ? html`<div class="table ${isLong ? "long" : ""}" ref=${box} onScroll=${scrolled} tabindex="0" role="group" aria-label=${label}>
-      <table aria-rowcount=${rows.length + 1}>
-        <thead><tr aria-rowindex="1">${shown.map(heading)}</tr></thead>
+      <table aria-rowcount=${rows.length * (1 + below.length) + 1}>
+        <thead><tr aria-rowindex="1">${beside.map(heading)}</tr></thead>
         <tbody>
           ${gap(first)}
-          ${rows.slice(first, first + count).map((row, at) => html`<tr key=${row.id ?? row.name ?? first + at} aria-rowindex=${first + at + 2}>
-            ${shown.map((column) => html`<td class=${column.class}>${column.cell(row, compact)}</td>`)}
-          </tr>`)}
+          ${rows.slice(first, first + count).flatMap((row, at) => lines(row, first + at))}
           ${gap(rows.length - first - count)}
         </tbody>
       </table>

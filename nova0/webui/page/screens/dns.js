@@ -102,7 +102,7 @@ function Records({ zone }) {
   const columns = [
     { title: t("Name"), class: "main", cell: (one) => one.name.slice(0, -zone.name.length - 1) || "@" },
     { title: t("Type"), cell: (one) => one.type },
-    { title: t("Values"), class: "main", cell: (one) => html`<span title=${one.records.join("\n")}>${one.records.join(", ")}</span>` },
+    { title: t("Values"), class: "main", isBelow: true, cell: (one) => html`<span title=${one.records.join("\n")}>${one.records.join(", ")}</span>` },
     { title: "TTL", class: "wide", cell: (one) => one.ttl ?? zone.ttl },
     { title: t("Status"), class: "wide", cell: (one) => html`${badge(one)} ${one.managed && html`<small>${t("Automatic")}</small>`}` },
     may("member") && buttonsColumn((one) => (isEditable(one) ? [[t("Edit"), () => editRecords(zone, one)], [t("Delete"), () => remove(one), "destructive"]] : [])),

@@ -3,10 +3,11 @@ import { ago, gib, mib, percent, time } from "../format.js";
 import { t } from "../language.js";
 import { events, servers, useData } from "../live.js";
 import { html } from "../view.js";
-import { Card, Empty, loaded, Meter, Screen } from "../widgets.js";
+import { Badge, Card, Empty, loaded, Meter, Screen } from "../widgets.js";
 import { useHosts } from "./admin/host_data.js";
 import { Cells } from "./cells.js";
 import { Health } from "./health.js";
+import { errorsOf, usePlans } from "./plan_data.js";
 import { EventText } from "./server/action_labels.js";
 import { addressesOf, ServerLink, Status, taskOf } from "./server/status.js";
 
@@ -61,18 +62,35 @@ function Activity() {
   <//>`;
 }
 
+/** Lists the backup plans with the failed ones first, if there are any. */
+function Plans() {
+  const plans = usePlans().data ?? [];
+  function line(plan) {
+    const [error] = errorsOf(plan);
+    const [tone, result] = error ? ["bad", t("Failed")] : plan.last_runs.length ? ["good", t("No errors")] : ["idle", t("Not run yet")];
+    return html`<li key=${plan.id}>
+      <a href="#/backups">${plan.target}</a><small>${plan.project}</small><${Badge} tone=${tone}>${result}<//>
+      ${error && html`<small class="error whole">${error}</small>`}
+    </li>`;
+  }
+  return plans.length > 0 && html`<${Card} title=${t("Backup plans")} icon="backups"><ul class="lines ruled">
+    ${plans.slice(0, MAX_LINES).map(line)}
+    ${plans.length > MAX_LINES && html`<li><a href="#/backups">${t("and {count} more", { count: plans.length - MAX_LINES })}</a></li>`}
+  </ul><//>`;
+}
+
 function ForAdmin() {
   const hosts = useHosts();
   return html`<${Health} hosts=${hosts.data ?? null} />
     <div class="cards pairs">
       <${Card} title=${t("Cloud load")} icon="hosts">${loaded(hosts, (data) => html`<${Capacity} hosts=${data} />`)}<//>
-      <${Quota} /><${Cells} /><${Servers} /><${Activity} />
+      <${Quota} /><${Cells} /><${Servers} /><${Plans} /><${Activity} />
     </div>`;
 }
 
 export default function Overview() {
   const launch = may("member") && html`<a class="button primary" href="#/launch">${t("Launch a server")}</a>`;
   return html`<${Screen} title=${t("Overview")} actions=${launch} same=${SAME}>
-    ${may("admin") ? html`<${ForAdmin} />` : html`<${Health} hosts=${[]} /><div class="cards"><${Servers} /><${Activity} /><${Quota} /><${Cells} /></div>`}
+    ${may("admin") ? html`<${ForAdmin} />` : html`<${Health} hosts=${[]} /><div class="cards"><${Servers} /><${Activity} /><${Plans} /><${Quota} /><${Cells} /></div>`}
   <//>`;
 }

@@ -11,10 +11,11 @@ import { Operations, startOperation, useOperations } from "../../workflows.js";
 import { move } from "../server/operations.js";
 import { hostOf, ServerLink, Status, taskOf } from "../server/status.js";
 import { useHosts } from "./host_data.js";
+import { editRatios } from "./ratios.js";
 
 const SAME = {
   openstack: ["openstack hypervisor list", "# openstack server migrate --live-migration --host HOST SERVER"],
-  nova0: ["nova0 hosts", "# nova0 migrate SERVER", "# nova0 rebalance", "# nova0 drain HOST"],
+  nova0: ["nova0 hosts", "# nova0 migrate SERVER", "# nova0 rebalance", "# nova0 drain HOST", "# nova0 host ratios HOST --cpu 8"],
   python: ["for host in cloud.compute.hypervisors(details=True):", "    print(host.name, host.state)"],
 };
 const REDUNDANCY_MS = 5000;
@@ -68,6 +69,7 @@ function Host({ host, guests, drains }) {
     isUp && !drains.length && [t("Drain"), () => drain(host)],
     isEnabled && [t("Disable"), attempt(() => setService(host, { status: "disabled" }))],
     !isEnabled && [t("Enable"), attempt(() => enable(host))],
+    [t("Allocation ratios"), attempt(() => editRatios(host))],
   ];
   const canMove = (one) => isUp && !taskOf(one) && MOVABLE.includes(one.status);
   const allocated = (key, show) => `${show(host.allocated[key])} / ${show(host.allocatable[key])}`;

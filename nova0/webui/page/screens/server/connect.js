@@ -40,8 +40,11 @@ function expose(server) {
       { name: "port", label: t("Server port"), initial: 80, ...port },
       { name: "host_port", label: t("Host port"), hint: t("Leave this empty for a free port."), optional: true, ...port },
     ],
-    run: ({ port, host_port }) =>
-      nova0.post("/exposed-ports", { exposed_port: { server_id: server.id, port: Number(port), host_port: Number(host_port) || undefined, add_rule: true } }),
+    async run({ port, host_port }) {
+      const wanted = { server_id: server.id, port: Number(port), host_port: Number(host_port) || undefined, add_rule: true };
+      const { rule_error } = (await nova0.post("/exposed-ports", { exposed_port: wanted })).exposed_port;
+      if (rule_error) toast(rule_error, true);
+    },
   });
 }
 
@@ -88,13 +91,13 @@ export function Connect({ server, image }) {
       <ul class="lines ruled labelled">
         ${!isOci(server) && html`<li><span class="muted">${t("User")}</span><code>${user}</code></li>`}
         ${addresses.map((one) => html`<li key=${one.address}>
-          <span class="muted">${one.label}</span><code>${one.address}</code>${one.isLan && remove(t("Disconnect from the LAN"), () => leaveLan(server))}
+          <span class="muted">${one.label}</span><code>${one.address}</code>${one.isLan && remove(t("Remove the LAN address"), () => leaveLan(server))}
         </li>`)}
         ${lanName && html`<li><span class="muted">${t("LAN name")}</span><code>${lanName}</code></li>`}
         ${exposed.map((one) => html`<li key=${one.id}>
           <span class="muted">${t("Exposed port {port}", one)}</span><code>${endpointOf(one)}</code>
           ${(one.blocked || !one.host_is_up) && html`<small class="error">${one.host_is_up ? t("blocked by the firewall") : t("host is down")}</small>`}
-          ${remove(t("Stop exposing port {port}", one), () => unexpose(one))}
+          ${remove(t("Remove the exposed port {port}", one), () => unexpose(one))}
         </li>`)}
       </ul>
       ${may("member") && html`<div class="buttons">

@@ -8,7 +8,8 @@ import { statusBadge } from "../../statuses.js";
 import { buttonsColumn, Table } from "../../table.js";
 import { html } from "../../view.js";
 import { Card, Facts, loaded } from "../../widgets.js";
-import { addPlan, errorsOf, listPlans, removePlan, scheduleOf } from "../backups.js";
+import { addPlan, removePlan } from "../backups.js";
+import { errorsOf, listPlans, scheduleOf } from "../plan_data.js";
 import { ruleFields, ruleOf, Rules } from "../firewall.js";
 import { ServerShares } from "../shares.js";
 import { ServerVolumes } from "../volumes.js";
@@ -103,7 +104,7 @@ function Copies({ server, label, rows, empty }) {
 
 function ImagesAndBackups({ server }) {
   const state = useData(["images"], () => image.list("/images", "images", { instance_uuid: server.id, owner: server.tenant_id }));
-  const plans = (useData(["backup_plans"], listPlans).data ?? []).filter((one) => one.server_id === server.id || server.tags?.includes(one.tag));
+  const plans = (useData(["backup_plans"], listPlans).data ?? []).filter((one) => one.server_id === server.id || (one.project_id === server.tenant_id && server.tags?.includes(one.tag)));
   const mayPlan = may("member") && server.tenant_id === session.value?.project.id;
   const copies = (label, isBackup, empty) => loaded(state, (all) =>
     html`<${Copies} server=${server} label=${label} rows=${all.filter((one) => (one.image_type === "backup") === isBackup)} empty=${empty} />`);
