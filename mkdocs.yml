@@ -35,6 +35,7 @@ nav:
       - how-to/keys.md
       - how-to/migrate.md
       - how-to/evacuate.md
+      - how-to/quotas.md
       - how-to/backup.md
       - how-to/restore.md
       - how-to/troubleshooting.md
