@@ -76,7 +76,7 @@ export function Table({ label, columns, rows: all, empty, brief, compact = brief
     const span = beside.filter((column) => column.class !== "wide").length;
     return [
       html`<tr key=${key} aria-rowindex=${index}>${beside.map((column) => html`<td class=${column.class}>${column.cell(row, compact)}</td>`)}</tr>`,
-      ...below.map((column, line) => html`<tr key=${`${key} ${line}`} aria-rowindex=${index + line + 1}>
+      ...below.map((column, line) => (isLong || cellText(column, row)) && html`<tr key=${`${key} ${line}`} aria-rowindex=${index + line + 1}>
         <td class="below" colspan=${span}><span class="unseen">${column.title}: </span>${column.cell(row, compact)}</td>
       </tr>`),
     ];

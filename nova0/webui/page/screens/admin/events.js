@@ -13,7 +13,7 @@ const SAME = {
 
 export default function Events() {
   const columns = [
-    timeColumn(t("Time"), (one) => one.at),
+    { ...timeColumn(t("Time"), (one) => one.at, ""), isBelow: true },
     { title: t("Event"), class: "main", cell: (one) => html`<${EventText} event=${one} />`, text: describeEvent },
     { title: t("Type of event"), class: "wide", cell: (one) => html`<code>${one.type}</code>` },
     { title: t("Host"), class: "wide", cell: (one) => one.host },

@@ -59,7 +59,7 @@ export default function Mesh() {
       const columns = [
         { title: t("Node"), cell: (one) => one.node },
         { title: t("Status"), cell: (one) => html`<${Badge} tone=${TONES[one.status] ?? "idle"}>${one.status}<//>` },
-        { title: t("Outgoing connections"), class: "prose", cell: (one) => one.error ?? peers(one) },
+        { title: t("Outgoing connections"), class: "prose", isBelow: true, cell: (one) => one.error ?? peers(one) },
       ];
       return html`<${Graph} nodes=${nodes} links=${links} /><${Table} label=${t("Mesh")} columns=${columns} rows=${nodes} />`;
     })}

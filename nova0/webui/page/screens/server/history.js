@@ -17,7 +17,7 @@ function Steps({ server, requestId }) {
     { title: t("Result"), cell: (one) => html`<${Badge} tone=${tones[one.result] ?? "busy"}>${one.result ?? t("in progress")}<//>` },
     { title: t("Duration"), cell: (one) => one.finish_time && duration(date(one.finish_time) - date(one.start_time)), order: (one) => one.finish_time && date(one.finish_time) - date(one.start_time) },
     may("admin") && { title: t("Host"), class: "wide", cell: (one) => one.host },
-    { title: t("Details"), class: "prose", cell: (one) => one.details },
+    { title: t("Details"), class: "prose", isBelow: true, cell: (one) => one.details },
   ];
   return loaded(state, ({ instanceAction: { events } }) =>
     html`<${Table} brief label=${t("Steps")} columns=${columns} rows=${events.toReversed()} empty=${{ title: t("This action has no recorded steps.") }} />`);
@@ -38,7 +38,7 @@ function Path({ server, requestId }) {
   const columns = [
     { title: t("Started"), cell: (one) => duration(one.start_ms), order: (one) => one.start_ms },
     { title: t("Direction"), cell: (one) => `${one.from} → ${one.to}` },
-    { title: t("Step"), class: "prose", cell: (one) => (one.error ? `${one.name}: ${one.error}` : one.name) },
+    { title: t("Step"), class: "prose", isBelow: true, cell: (one) => (one.error ? `${one.name}: ${one.error}` : one.name) },
     { title: t("Duration"), cell: (one) => (one.duration_ms == null ? t("in progress") : duration(one.duration_ms)), order: (one) => one.duration_ms },
     may("admin") && { title: t("Host"), class: "wide", cell: (one) => one.host },
   ];
