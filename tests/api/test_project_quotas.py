@@ -7,6 +7,7 @@ import uuid
 import pytest
 from test_image import V2, make, upload
 
+from nova0.controller.identity import parent_copies
 from nova0.controller.quota import remedy
 from nova0.controller.quota.enforcement import Excess
 from nova0.controller.specs import registry
@@ -109,3 +110,13 @@ def test_a_command_names_the_project_by_id_unless_its_name_is_plain_and_unique(c
     for id in (project(member.name, domain_id=domain), member.project_id, project("$(id)"), project("--reset")):
         assert named(id) == f"nova0 quota {id} cores=8"
     assert "cores=-1`" in remedy.by_id("p", [Excess("cores", 2**31, 0, 4)])
+
+
+def test_a_cell_says_that_its_own_administrator_must_act(cloud):
+    domain_id = uuid.uuid4().hex
+    cloud.store.write(lambda: parent_copies.ensure_domain(domain_id))
+    id = cloud.admin.post("/identity/v3/projects", {"project": {"name": "far", "domain_id": domain_id}}).json()[
+        "project"
+    ]["id"]
+    text = cloud.store.read(lambda: remedy.for_project(id, [Excess("port", 1, 4, 4)]))
+    assert text.endswith(f"an administrator of the cell runs `nova0 quota {id} port=8`.")

@@ -15,7 +15,8 @@ Options = dict[str, tuple[str, str]]  # Each option has the name of its quota an
 
 def assignments(words: list[str]) -> dict[str, str]:
     """Split each NAME=N. The name of a volume type's quota can itself contain "="."""
-    return dict(word.rsplit("=", 1) if "=" in word else (word, "") for word in words)
+    parts = (word.rpartition("=") if "=" in word else (word, "", "") for word in words)
+    return {name: text for name, _, text in parts}
 
 
 def parse_limit(argument: str, text: str) -> int | None:

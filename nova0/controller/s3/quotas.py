@@ -33,7 +33,8 @@ def check(project_id: str, *, buckets: int = 0, objects: int = 0, size: int = 0)
 
 def report(context: RequestContext, project_id: str) -> declared.Report:
     """Return the limits and the usage for `nova0 quota`."""
-    return declared.Report(**_describe(project_id))
+    found = _describe(project_id)
+    return declared.Report(found["limits"], found["used"])
 
 
 @service_call("compute GET /s3-quotas/{id}", needs="reader", resource="quota")

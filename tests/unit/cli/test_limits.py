@@ -28,6 +28,12 @@ def test_a_quota_is_lowered_lifted_and_reset(lab):
     assert (limits["instances"], limits["cores"], limits["port"]) == (10, 20, -1)
 
 
+def test_the_dns_commands_print_the_refusal_and_not_its_type(lab):
+    lab.run("quota", "dns_zones=0")
+    paste(lab, lab.run("dns", "create", "lab.example", code=1).stderr)
+    lab.run("dns", "create", "lab.example")
+
+
 def test_an_exposed_port_says_which_quota_blocks_its_rule(lab):
     lab.run("launch", "tiny", "exposed")
     lab.run("quota", "security_group=1")
