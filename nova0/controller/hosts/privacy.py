@@ -15,10 +15,9 @@ _FACT = "machine:"
 _NAMES = "SELECT host FROM host UNION SELECT substr(name, 9) FROM fact WHERE substr(name, 1, 8) = ?"
 # Clients search for "No valid host was found", so it counts as one word and stays even if a host is named "host".
 # The same applies to the command for ratios, whose host and figures are replaced first.
-_ANY_RATIOS = "`nova0 host ratios HOST"
 _RATIOS = re.compile(r"`nova0 host ratios [^ `]+((?: --[a-z]+ [-+0-9.e]+)+)`")
 _WORD = re.compile(
-    rf"No valid host was found|{_ANY_RATIOS}(?: --(?:cpu|memory|disk) RATIO)+`"
+    r"No valid host was found|`nova0 host ratios HOST(?: --(?:cpu|memory|disk) RATIO)+`"
     r"|[A-Za-z0-9_](?:[A-Za-z0-9_.-]*[A-Za-z0-9_])?"
 )
 _CAPACITY = re.compile(
@@ -40,7 +39,7 @@ def machine_names() -> set[str]:
 
 def redact(text: str, names: set[str]) -> str:
     """Return the text without these names and without the scheduler's remarks on those hosts' capacity."""
-    text = _RATIOS.sub(lambda found: f"{_ANY_RATIOS}{re.sub(' [0-9][^ ]*', ' RATIO', found[1])}`", text)
+    text = _RATIOS.sub(lambda found: f"`nova0 host ratios HOST{re.sub(' [0-9][^ ]*', ' RATIO', found[1])}`", text)
     return _CAPACITY.sub("", _WORD.sub(lambda word: "(a host)" if word[0] in names else word[0], text))
 
 

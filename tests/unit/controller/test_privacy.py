@@ -9,6 +9,7 @@ from nova0.controller.hosts import privacy
     ("message", "redacted"),
     [
         ("wanted 4 vCPUs, lab1 has 2", "wanted 4 vCPUs"),
+        ("`nova0 host ratios lab1 --cpu 8 --disk 1.5`", "`nova0 host ratios HOST --cpu RATIO --disk RATIO`"),
         ("wanted 9 VCPU, lab1 allows 1 to 8 in steps of 1", "wanted 9 VCPU"),
         (
             "lab1 was forced but lacks capacity: 2.5 vCPUs, 1e+06 MiB and -1 GiB are free",
