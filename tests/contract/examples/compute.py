@@ -48,13 +48,22 @@ def share(tenant):
 def failed_plan(lab):
     """Record a refusal as the periodic task does, which tests/faults/test_alerts.py verifies."""
     server, body = (tenant := lab.tenant()).need("servers"), {"period": "daily", "rotation": 1}
-    id = tenant.call("POST", "/nova0/v1/backup-plans", {"backup_plan": body | {"server_id": server}})["backup_plan"][
-        "id"
-    ]
+    made = tenant.call("POST", "/nova0/v1/backup-plans", {"backup_plan": body | {"server_id": server}})
+    id = made["backup_plan"]["id"]
     runs = {server: {"at": 1e12, "time": 1e9, "error": "the quota is exceeded"}}
     lab.sql("UPDATE backup_plan SET runs = ? WHERE id = ?", json.dumps(runs), id)
     yield "failed: the quota is exceeded"
     tenant.call("DELETE", f"/nova0/v1/backup-plans/{id}")
+
+
+def allocation_ratio(tenant):
+    call = tenant.lab.admin.call
+    call("PUT", "/nova0/v1/allocation-ratios/lab2", {"cpu": 16})
+    return lambda: [
+        one["cpu"]["ratio"]
+        for one in call("GET", "/nova0/v1/allocation-ratios")["allocation_ratios"]
+        if one["host"] == "lab2"
+    ]
 
 
 EXAMPLES = {
@@ -66,5 +75,4 @@ EXAMPLES = {
         "/nova0/v1/profiles", "profile", lambda tenant: {"name": unique(), "options": {"memory": "1G"}}, change=None
     ),
 }
-SETTINGS = {"backup plan": backup_plan, "server snapshot": server_snapshot, "share": share}
-FAULTS = {"backup_plans": failed_plan}
+SETTINGS = {"backup plan": backup_plan, "server snapshot": server_snapshot, "share": share, "ratio": allocation_ratio}
