@@ -264,6 +264,9 @@ class ComputeAgent(ComputeAPI):
     def counters(self) -> dict[str, GuestCounters]:
         return {uuid: one for uuid, one in self.machine.driver.counters().items() if self._guests.records.get(uuid)}
 
+    def host_counters(self) -> GuestCounters:
+        return load.host_counters(self.machine.driver)
+
     def measure_load(self) -> HostLoad:
         return load.measure(self.machine.driver, self.counters)
 

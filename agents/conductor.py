@@ -166,9 +166,17 @@ class ConductorAgent(ConductorAPI):
         return self.controller.bus.offer_stream("aws request", serve, expires_s=10)
 
     def report_bandwidth(self, uuid: str, nics: Nics) -> None:
+        self.report_host_bandwidth({uuid: nics})
+
+    def report_host_bandwidth(self, guests: dict[str, Nics]) -> None:
         host = self._host()
-        with suppress(InstanceNotFound):  # it has just left
-            self.store.write(lambda: usage.count_bandwidth(_placed(uuid, host), nics))
+
+        def transaction() -> None:
+            for uuid, nics in guests.items():
+                with suppress(InstanceNotFound):  # The server has just left the host.
+                    usage.count_bandwidth(_placed(uuid, host), nics)
+
+        self.store.write(transaction)
 
     def report_lease(self, port_id: str, address: str) -> str:
         host, guests = self._host(), self.controller.services.guests

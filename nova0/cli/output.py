@@ -66,6 +66,17 @@ def age(seconds: float | None) -> str:
     return f"{seconds:.1f} s" if seconds < 10 else f"{int(seconds)} s"
 
 
+def size(count: float | None) -> str:
+    """Return a number of bytes with a binary unit, or "-" for None."""
+    if count is None:
+        return "-"
+    for unit in ("B", "KiB", "MiB"):
+        if count < 1024:
+            return f"{count:.0f} {unit}" if unit == "B" else f"{count:.1f} {unit}"
+        count /= 1024
+    return f"{count:.1f} GiB"
+
+
 class Passing:
     """One line on the terminal, on standard error, that is rewritten and taken away; nothing where that is none."""
 

@@ -100,6 +100,7 @@ KEPT_ABBREVIATIONS = {
     "nova0 resize": {"--debug": "--d"},
     "nova0 restore": {"--debug": "--d", "--revive-access": "--r"},
     "nova0 store accept": {"--config-file": "--c", "--debug": "--d"},
+    "nova0 top": {"--sort": "--s"},
     "nova0 up": {"--ephemeral": "--e", "--host": "--ho", "--join": "--j"},
     "nova0 volume create": {"--snapshot": "--s"},
 }

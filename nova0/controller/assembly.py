@@ -105,13 +105,14 @@ class Controller:
         self._shutdowns = shutdowns.Recorder(self.store, self.liveness)
         self.image_cleaner = Cleaner(store, state_dir)
         self.cells = Monitor(store, state_dir)
-        self.metrics = ServerMetrics(store, bus, self.liveness.alive)
+        self.metrics = ServerMetrics(store, bus, self.liveness.alive, state_dir)
         self.services = self.context.services = Services(
             store=store,
             hosts=self.liveness,
             guests=Guests(self),
             placement=self.scheduler,
             traces=self.traces,
+            usage=self.metrics,
             state_dir=state_dir,
             public_url=public_url,
         )

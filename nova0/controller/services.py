@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
@@ -22,6 +22,7 @@ from nova0.controller.hosts import privacy
 from nova0.controller.hosts.status import Hosts as Hosts
 from nova0.controller.hosts.status import HostStatus as HostStatus
 from nova0.controller.quota.images import Uploads
+from nova0.metrics import Family
 from nova0.objects.diagnostics import Check, Diagnostics, HostLoad
 from nova0.objects.redundancy import Redundancy
 from nova0.objects.share import Share
@@ -74,6 +75,22 @@ class Guests(Protocol):
 
     def networks_changed(self, network_ids: list[str]) -> None:
         """Tell hosts that carry them (ports, rules, subnets changed); after the commit."""
+
+
+class Usage(Protocol):
+    """The sampled resource usage and its history. `kind` is "servers", "volumes" or "hosts"."""
+
+    def history(self, kind: str, id: str, span: str, host: str = "") -> dict[str, Any]:
+        """Return an object's samples as the API shows them. The span "live" samples a server on `host` now."""
+
+    def current(self, kind: str, ids: Collection[str]) -> dict[str, dict[str, Any]]:
+        """Return the last sample of each of these objects that is in use."""
+
+    def full_disks(self) -> list[Any]:
+        """Return a health issue for each nearly full disk."""
+
+    def server_families(self) -> list[Family]:
+        """Return the series of all servers and volumes."""
 
 
 class Mesh(Protocol):
@@ -157,6 +174,7 @@ class Services:
     mesh: Mesh | None = None  # None: no node in this process
     placement: Placement | None = None
     traces: Traces | None = None
+    usage: Usage | None = None
     attempts: Attempts = field(default_factory=Attempts)
     uploads: Uploads = field(default_factory=Uploads)
     policy: Policy | None = None

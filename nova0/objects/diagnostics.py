@@ -3,15 +3,18 @@ of a host's machine."""
 
 from __future__ import annotations
 
+import os
 from typing import Annotated, Literal
 
 import msgspec
 from msgspec import Meta
 
-from nova0.objects.fields import Count, Line, Mac, Seconds, Uuid, Word
+from nova0.objects.fields import Count, Line, Mac, Name, Seconds, Uuid, Word, one_line
 from nova0.trace.spans import MOST_SPANS
 
-Counter = Annotated[int, Meta(ge=0, le=1 << 62)]
+MAX_BYTES = 1 << 62
+MAX_FILE_SYSTEMS, MAX_PATH_LENGTH = 32, 100
+Counter = Annotated[int, Meta(ge=0, le=MAX_BYTES)]
 Busy = Annotated[float, Meta(ge=0, le=1 << 20)]
 CheckState = Literal["ok", "warning", "failed", "skipped"]
 MOST_CHECKS = 500
@@ -38,6 +41,30 @@ class DiskCounters(msgspec.Struct, frozen=True, kw_only=True):
     write_requests: Counter = 0
 
 
+def shown_path(path: str) -> str:
+    """Return a guest's mount point as one short, printable line."""
+    return one_line("".join(filter(str.isprintable, path[:MAX_PATH_LENGTH])))
+
+
+class FileSystem(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """The space of a mounted file system. As in `df`, the total excludes the blocks that are reserved for root."""
+
+    path: Name
+    used_bytes: Counter
+    total_bytes: Counter
+    attachment_id: Uuid | None = None  # The file system is on the volume of this attachment.
+    can_grow: bool = True  # This is false if it is read-only, or may be.
+
+    @classmethod
+    def of(cls, path: str, space: os.statvfs_result, attachment_id: str | None = None) -> FileSystem:
+        used, is_writable = (space.f_blocks - space.f_bfree) * space.f_frsize, not space.f_flag & os.ST_RDONLY
+        return cls(shown_path(path), used, used + space.f_bavail * space.f_frsize, attachment_id, is_writable)
+
+    @property
+    def is_root(self) -> bool:
+        return self.path in ("/", "C:\\")
+
+
 class GuestCounters(msgspec.Struct, frozen=True, kw_only=True, array_like=True, gc=False):
     """Sums over all of a guest's processors, disks and interfaces, and the memory that it takes now. None: unknown."""
 
@@ -48,10 +75,15 @@ class GuestCounters(msgspec.Struct, frozen=True, kw_only=True, array_like=True, 
     disk_write_bytes: Counter | None = None
     net_rx_bytes: Counter | None = None
     net_tx_bytes: Counter | None = None
+    file_systems: Annotated[tuple[FileSystem, ...], Meta(max_length=MAX_FILE_SYSTEMS)] = ()
+    # Each volume has the ID of its attachment, the bytes read and the bytes written.
+    volumes: Annotated[tuple[tuple[Uuid, Counter, Counter], ...], Meta(max_length=1024)] = ()
 
 
 CountersOfGuests = Annotated[dict[Uuid, GuestCounters], Meta(max_length=20_000)]
 Nics = Annotated[dict[Word, NicCounters], Meta(max_length=256)]  # by tap
+MAX_BANDWIDTH_REPORT = 500
+NicsOfGuests = Annotated[dict[Uuid, Nics], Meta(max_length=MAX_BANDWIDTH_REPORT)]
 
 
 class GuestLoad(msgspec.Struct, frozen=True, kw_only=True, array_like=True, gc=False):

@@ -62,7 +62,7 @@ LOCAL = (
     *("build", "instances", "instances-records", "networks", "libvirt", "ssh", "lxc", "uml", "baremetal"),
     *("kvm.json*", "host-options.json*", "fake-guests.*", "fake-networks.*", "exposed-ports.*", "underlay", "dns"),
     *("volumes", "volume-records", "volume-exports", "volume-connectors", "volume-copies", "volume-tls"),
-    *("lan-names.json*", "addons"),
+    *("lan-names.json*", "history", "addons"),
     *ROLE,
 )
 ALL = (*(one.path for one in _FIXED), _SERVICES, *IDENTITY, *LOCAL)

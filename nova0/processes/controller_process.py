@@ -94,6 +94,9 @@ class ControllerProcess:
         self._renewer = Renewer(self.controller.services, self.node, CertificateAgent(state_dir))
         self.node.serve_locally(TlsAgent(self.controller.services, self._renewer))
         self.node.this.counts.more_families = partial(issues.families, self.controller.services)
+        self.node.this.counts.usage_families = self.controller.metrics.host_families
+        if CONF.export_server_metrics:
+            self.node.this.counts.listener_families = self.controller.metrics.server_families
         stubs = partial(self.node.stub, ComputeAPI), partial(self.node.stub, VolumeAPI)
         self.node.serve_locally(CaptureAgent(StoreCatalog(self.controller.context), *stubs))
         self.node.lead(store_facts.store_id, self.store.commit_mark, self._epoch)

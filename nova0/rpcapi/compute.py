@@ -7,7 +7,7 @@ from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SELF, SHORT, Surface, call
 from nova0.objects.backup import Bitmaps, CaptureStatus, Chunk
 from nova0.objects.devices import FirmwareState
-from nova0.objects.diagnostics import Checks, CountersOfGuests, Diagnostics, HostLoad, HostSpans
+from nova0.objects.diagnostics import Checks, CountersOfGuests, Diagnostics, GuestCounters, HostLoad, HostSpans
 from nova0.objects.fields import (
     AddressOrNone,
     Count,
@@ -253,6 +253,10 @@ class ComputeAPI(Surface):
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def counters(self) -> CountersOfGuests:  # type: ignore[empty-body]
         """Return the counters of all guests that are not powered off. Raises DriverError, NotSupported."""
+
+    @call(timeout=SHORT, allow=CONTROLLER, repeatable=True)
+    def host_counters(self) -> GuestCounters:  # type: ignore[empty-body]
+        """Return the counters of the whole machine, with the file system of its state directory."""
 
     @call(timeout=SHORT, allow=CONTROLLER, repeatable=True)
     def measure_load(self) -> HostLoad:  # type: ignore[empty-body]

@@ -8,7 +8,7 @@ from msgspec import Meta
 
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SHORT, Surface, call, cast
-from nova0.objects.diagnostics import Nics
+from nova0.objects.diagnostics import Nics, NicsOfGuests
 from nova0.objects.fields import Base64, Count, Generation, HostName, Ipv4, Line, PageMark, Uuid
 from nova0.objects.host import (
     MOST_LOCAL_ACTIONS,
@@ -90,6 +90,10 @@ class ConductorAPI(Surface):
     @call(timeout=SHORT, allow=HOST, repeatable=True)
     def report_bandwidth(self, uuid: Uuid, nics: Nics) -> None:
         """Record a guest's NIC counters. Ignored unless the guest is assigned to the calling host."""
+
+    @call(timeout=NORMAL, allow=HOST, repeatable=True)
+    def report_host_bandwidth(self, guests: NicsOfGuests) -> None:
+        """Record the NIC counters of many guests in one transaction. Guests of other hosts are ignored."""
 
     @call(timeout=NORMAL, allow=HOST, repeatable=True)
     def instances_after(self, number: int) -> list[Instance]:  # type: ignore[empty-body]

@@ -394,6 +394,7 @@ def _mesh(cli: Scenario) -> None:
         agents tasks lab1/controller
         ping
         top --once
+        top --servers --once
         mesh graph
         call compute@lab1 inventory
         cast user/nobody hello

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
@@ -13,6 +14,7 @@ from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.notifications import payloads
 from nova0.host.operations import running
+from nova0.mesh.errors import UnknownMethod
 from nova0.objects.diagnostics import NicCounters
 from nova0.objects.states import PowerState
 from tests.operations.cases import CASES, ready_for
@@ -95,6 +97,28 @@ def test_bandwidth_adds_up_through_a_restart_of_the_counters(world, monkeypatch)
     path = f"/nova0/v1/bandwidth/{server}"
     assert world.users.demo.get(path).json() == {"bandwidth": [{"port_id": port.id, "in_bytes": 170, "out_bytes": 1}]}
     assert world.users.stranger.get(path).status_code == 404
+
+
+@pytest.mark.parametrize("is_earlier_controller", [False, True])
+def test_a_host_reports_the_bandwidth_of_its_own_servers_in_one_call(world, monkeypatch, is_earlier_controller):
+    servers, host = [world.boot(host=name) for name in ("lab1", "lab1", "lab2")], world.machines["lab1"]
+    idle, calls, conductor = host.driver.diagnostics(servers[0]), [], host.guests.conductor()
+    nics = {id: {"tap": NicCounters(mac_address=world.record(id).ports[0].mac, rx_octets=7)} for id in servers}
+
+    def report(guests):
+        calls.append(guests)
+        if is_earlier_controller:
+            raise UnknownMethod("report_host_bandwidth")
+        conductor.report_host_bandwidth(guests | nics)
+
+    stub = SimpleNamespace(report_host_bandwidth=report, report_bandwidth=conductor.report_bandwidth)
+    with monkeypatch.context() as patch:
+        patch.setattr(host.driver, "diagnostics", lambda uuid: replace(idle, nics=nics[uuid]))
+        patch.setattr(host.guests, "conductor", lambda: stub)
+        running.report_bandwidth(host.guests)
+    assert [set(one) for one in calls] == [set(servers[:2])]
+    found = [world.users.demo.get(f"/nova0/v1/bandwidth/{id}").json()["bandwidth"] for id in servers]
+    assert [[port["in_bytes"] for port in ports] for ports in found] == [[7], [7], []]
 
 
 @pytest.mark.covers("S288", "S338", "S340", "S103")

@@ -147,6 +147,7 @@ class World(Client):
         self.machines[name], self.conductor = made, ConductorAgent(made)
         self.services = self.services or made.services  # the API lives on, as its workers would for a moment
         self.services.hosts, self.services.guests = made.services.hosts, made.services.guests
+        self.services.usage = made.services.usage
         bus.serve(self.conductor)
         bus.serve(ImagesAgent(made))
         bus.start()

@@ -68,7 +68,7 @@ def test_a_member_launches_with_two_clicks_and_watches_it_come_up(cloud, visit):
         expect(tab.status).to_contain_text("Creating")
     expect(tab.status).to_have_text("Running")
     expect(tab.main.locator(".chart .line").first).to_have_attribute("d", re.compile("M.*L"))
-    tab.click("Last hour")
+    tab.click("Hour")
     expect(tab.main.locator(".chart .line").first).to_have_attribute("d", re.compile("M.*L"))
     tab.main.get_by_role("link", name="History").click()
     expect(tab.row("start")).to_contain_text("Success")

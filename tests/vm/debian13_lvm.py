@@ -109,11 +109,11 @@ def test_a_new_volume_shows_no_deleted_data(lab):
 def test_a_nearly_full_pool_refuses_volumes_and_snapshots_but_not_backups(lab):
     with lab.attached(volume := lab.create()) as socket:
         does(socket, "write -P 7 0 30M")
-        wait_until(lambda: "94% full" in trouble(lab), timeout_s=120)
+        wait_until(lambda: "at least 90% full" in trouble(lab), timeout_s=120)
         [finding] = LvmVolumeDriver.findings(POOL, Look(lab.directory))
-        assert "94% full" in finding.found and "lvextend" in finding.remedy
+        assert "at least 90% full" in finding.found and "lvextend" in finding.remedy
         for call in (lab.create, lambda: lab.api.snapshot(lab.next(volume), new_id())):
-            with pytest.raises(NoSpace, match="94% full"):
+            with pytest.raises(NoSpace, match="at least 90% full"):
                 call()
         assert captured(lab, volume, 1)[1][0] == 7
         does(socket, "discard 0 30M")

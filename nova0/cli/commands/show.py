@@ -1,4 +1,4 @@
-"""Show a server's status, size, addresses, volumes and exposed ports.
+"""Show a server's status, size, usage, addresses, volumes and exposed ports.
 
 The host is shown to administrators and on the controller's machine.
 
@@ -37,10 +37,11 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _lines(server: dict[str, Any]) -> Iterator[tuple[str, str | None]]:
-    from nova0.cli.servers import host_dependencies, servers, shares, sizes
+    from nova0.cli.servers import host_dependencies, resource_usage, servers, shares, sizes
 
     yield from ((key, server[key]) for key in ("name", "id", "status", "task", "reason", "cell", "host", "image"))
     yield "size", f"{sizes.described(server['flavor'])} ({server['flavor']['name']})"
+    yield from resource_usage.lines(server["usage"])
     for one in server["addresses"]:
         yield "floating IP" if one["type"] == "floating" else "address", f"{one['address']} ({one['network']})"
     yield "LAN name", server["lan_name"]

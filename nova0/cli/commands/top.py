@@ -9,16 +9,25 @@ queries, count toward bytes but not toward calls or latencies.
 Each refresh queries every node. On a host, this opens a connection to each node, which is closed a minute after the
 command exits.
 
+With --servers, the command shows the CPU, memory, used space, disk I/O and traffic of the running servers instead. It
+needs the controller, which samples them once a minute by default. Servers in cells are omitted: use `nova0 show`.
+
 Example:
     $ nova0 top --sort calls
     $ nova0 top --once
     NODE             STATUS  LOAD  CALLS/S  SENT/S   P50      P99      BYTES/S
     lab1/controller  up      0     2.0      41.0     0.40 ms  0.90 ms  8.1 KiB
+    $ nova0 top --servers --once
+    NAME  CPU   MEMORY     SPACE                       READ/S  WRITE/S   RECEIVE/S  SEND/S
+    web   12 %  310.0 MiB  2.1 GiB of 9.8 GiB (21 %)   0 B     41.0 KiB  1.2 KiB    88.3 KiB
     $ nova0 top --json --count 5 | jq '.nodes[].calls_per_s'
 """
 
 import argparse
 import time
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from nova0.cli import number
@@ -32,42 +41,76 @@ SORTS = {
 COLUMNS = ["NODE", "STATUS", "ROLE", "ADDRESS", "VERSION", "LOAD", "CALLS/S", "SENT/S", "CASTS/S", "P50", "P99",
            "BYTES/S", "GAPS", "RECONN"]  # fmt: skip
 LEAST = ["VERSION", "ROLE", "RECONN", "GAPS", "ADDRESS", "CASTS/S", "BYTES/S", "P50", "SENT/S", "LOAD", "P99"]
+SERVER_SORTS = ("name", "cpu", "memory", "space", "disk", "network")
+SERVERS_INTERVAL_S = 10.0
 FIRST_S = 1.0  # the first rates are taken over
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--servers", action="store_true", help="show the resource usage of servers instead of nodes")
+    parser.add_argument("--all", action="store_true", help="with --servers, include all projects (admin only)")
     parser.add_argument("--once", action="store_true", help="print one table and exit")
     parser.add_argument("--count", type=number.whole(1), metavar="N", help="exit after N refreshes")
     parser.add_argument(
         "--interval",
         type=number.real(0.1, 3600),
-        default=1.0,
         metavar="S",
-        help="seconds between refreshes (default: 1)",
+        help="seconds between refreshes (default: 1, or 10 with --servers)",
     )
     parser.add_argument(
         "--sort",
-        choices=list(SORTS),
-        default="node",
+        choices=[*SORTS, *SERVER_SORTS],
         metavar="BY",
-        help=f"sort column: {', '.join(SORTS)}; largest first (default: node)",
+        help=f"sort column, largest first: {', '.join(SORTS)} (default: node); with --servers: "
+        f"{', '.join(SERVER_SORTS)} (default: cpu)",
     )
 
 
 def run(args: argparse.Namespace) -> int:
     from nova0.cli import terminal
+    from nova0.cli.failure import Failure
     from nova0.cli.machine import mesh_door
 
-    most = 1 if args.once else args.count
+    most, sort = 1 if args.once else args.count, args.sort or ("cpu" if args.servers else "node")
+    if args.servers != (sort in SERVER_SORTS):
+        raise Failure(f"--sort {sort} {'does not work with' if args.servers else 'requires'} --servers")
+    if args.all and not args.servers:
+        raise Failure("--all requires --servers")
     if most is None:
         terminal.stop_when_unread()
-    with mesh_door.local_node(args) as node:
-        tables = refreshes(node, args.interval, most, args.sort)
-        try:
-            _show(tables, args)
-        except KeyboardInterrupt:
-            return 0  # the way to end it
+    with suppress(KeyboardInterrupt):  # This is the way to end the command.
+        if args.servers:
+            _servers(args, most, sort)
+        else:
+            with mesh_door.local_node(args) as node:
+                tables = refreshes(node, args.interval or 1.0, most, sort)
+                _show(tables, args, _print_nodes, partial(picture, sort=sort))
     return 0
+
+
+def _servers(args: argparse.Namespace, most: int | None, sort: str) -> None:
+    from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.failure import Failure
+    from nova0.cli.output import counted, show_table
+    from nova0.cli.servers import host_view
+    from nova0.cli.servers import resource_usage as usage
+
+    cloud = host_view.with_host_names(Cloud.of(args)) if args.all else Cloud.of(args)
+    if args.all and not cloud.is_admin:
+        raise Failure("--all requires the admin role: set OS_CLOUD=nova0-admin on the controller")
+
+    def rows(table: dict[str, Any]) -> list[list[str]]:
+        return [usage.cells(one) for one in table["servers"]]
+
+    def print_table(table: dict[str, Any]) -> None:
+        empty = "no running server has a sample yet: see `nova0 ps`, or try again in a minute"
+        show_table(usage.COLUMNS, rows(table), empty=empty, least=usage.LEAST)
+
+    def draw(table: dict[str, Any]) -> list[str]:
+        title = f"{counted(len(table['servers']), 'running server')}  sorted by {sort}"
+        return _fitted(title, usage.COLUMNS, rows(table), usage.LEAST)
+
+    _show(usage.tables(cloud, args.all, args.interval or SERVERS_INTERVAL_S, most, sort), args, print_table, draw)
 
 
 def refreshes(node: Any, interval_s: float, most: int | None, sort: str) -> Any:
@@ -153,7 +196,15 @@ def sort_rows(rows: list[dict[str, Any]], by: str) -> list[dict[str, Any]]:
     return rows
 
 
-def _show(tables: Any, args: argparse.Namespace) -> None:
+def _print_nodes(table: dict[str, Any]) -> None:
+    from nova0.cli.output import show_table
+
+    show_table(COLUMNS, [cells(one) for one in table["nodes"]], least=LEAST)
+
+
+def _show(
+    tables: Any, args: argparse.Namespace, print_table: Callable[[Any], None], draw: Callable[[Any], list[str]]
+) -> None:
     import json
     import sys
 
@@ -161,12 +212,10 @@ def _show(tables: Any, args: argparse.Namespace) -> None:
         for table in tables:
             print(json.dumps(table, ensure_ascii=False), flush=True)
     elif args.once or not sys.stdout.isatty():
-        from nova0.cli.output import show_table
-
         for shown, table in enumerate(tables):
             if shown:
                 print()
-            show_table(COLUMNS, [cells(one) for one in table["nodes"]], least=LEAST)
+            print_table(table)
             sys.stdout.flush()
     else:
         from nova0.cli import terminal
@@ -175,13 +224,15 @@ def _show(tables: Any, args: argparse.Namespace) -> None:
         print("\033[?1049h\033[?25l", end="", file=out)  # a screen of its own, without a cursor
         try:
             for table in tables:
-                print("\033[H" + "".join(f"{line}\033[K\n" for line in picture(table, args.sort)) + "\033[J", end="",
+                print("\033[H" + "".join(f"{line}\033[K\n" for line in draw(table)) + "\033[J", end="",
                       file=out, flush=True)  # fmt: skip
         finally:
             print("\033[?25h\033[?1049l", end="", file=out, flush=True)
 
 
 def cells(row: dict[str, Any]) -> list[str]:
+    from nova0.cli.output import size
+
     def number(name: str) -> str:
         return "-" if row[name] is None else str(row[name])
 
@@ -194,35 +245,30 @@ def cells(row: dict[str, Any]) -> list[str]:
     return [
         row["node"], row["status"], " ".join(row["roles"]), row["address"], row["version"], number("load"),
         number("calls_per_s"), number("asked_per_s"), number("casts_per_s"), milliseconds("p50_ms"),
-        milliseconds("p99_ms"), _bytes(row["bytes_per_s"]), number("gaps"), number("reconnects"),
+        milliseconds("p99_ms"), size(row["bytes_per_s"]), number("gaps"), number("reconnects"),
     ]  # fmt: skip
-
-
-def _bytes(count: float | None) -> str:
-    if count is None:
-        return "-"
-    for unit in ("B", "KiB", "MiB"):
-        if count < 1024:
-            return f"{count:.0f} {unit}" if unit == "B" else f"{count:.1f} {unit}"
-        count /= 1024
-    return f"{count:.1f} GiB"
 
 
 def picture(table: dict[str, Any], sort: str) -> list[str]:
     """What fits the terminal: a line of what is shown, then the nodes."""
     from collections import Counter
 
-    from nova0.cli import terminal
-    from nova0.cli.table import Table, has_colours, width
-
     rows = table["nodes"]
     counted = Counter(row["status"] for row in rows)
     statuses = ", ".join(f"{count} {status}" for status, count in sorted(counted.items()))
-    now = time.strftime("%H:%M:%S")
-    head = terminal.cell(f"nova0 top  {now}  from {table['from']}  {len(rows)} nodes: {statuses}  sorted by {sort}")
+    title = f"from {table['from']}  {len(rows)} nodes: {statuses}  sorted by {sort}"
+    return _fitted(title, COLUMNS, [cells(row) for row in rows], LEAST)
+
+
+def _fitted(title: str, columns: list[str], rows: list[list[str]], least: list[str]) -> list[str]:
+    """Return a title line and as much of a table as fits the terminal."""
+    from nova0.cli import terminal
+    from nova0.cli.table import Table, has_colours, width
+
+    head = terminal.cell(f"nova0 top  {time.strftime('%H:%M:%S')}  {title}")
     while width(head) > terminal.columns():
         head = head[:-1]
-    shown = Table(COLUMNS, [[terminal.cell(value) for value in cells(row)] for row in rows], terminal.columns(), LEAST)
+    shown = Table(columns, [[terminal.cell(value) for value in row] for row in rows], terminal.columns(), least)
     lines = [head, "", *shown.lines(coloured=has_colours())]
     if shown.left_out:
         lines.insert(1, f"hidden columns: {', '.join(shown.left_out)}")

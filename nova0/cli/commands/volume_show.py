@@ -1,4 +1,4 @@
-"""Show a volume's status, size, servers and snapshots.
+"""Show a volume's status, size, usage, servers and snapshots.
 
 The host and the pool are shown to administrators and on the controller's machine.
 
@@ -18,7 +18,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.output import show_fields, show_json
-    from nova0.cli.servers import host_view
+    from nova0.cli.servers import host_view, resource_usage
     from nova0.cli.volumes import migrating, volumes
 
     cloud = Cloud.of(args)
@@ -32,6 +32,7 @@ def run(args: argparse.Namespace) -> int:
     fields = [
         *((key, volume[key]) for key in ("name", "id", "status")),
         ("size", f"{volume['size']} GiB"),
+        *resource_usage.lines(resource_usage.of(cloud, f"/volumes/{id}")),
         ("type", f"{volume['volume_type']}{' (encrypted)' if volume['encrypted'] else ''}"),
         ("pool", volume.get(migrating.POOL) and migrating.pool_of(volume)),
         *(("server", names.get(one["server_id"], one["server_id"])) for one in volume["attachments"]),

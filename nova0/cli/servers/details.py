@@ -9,7 +9,7 @@ from typing import Any
 from nova0.cli.cloud import cells
 from nova0.cli.cloud.cloud import Cloud, NotFound
 from nova0.cli.failure import Failure
-from nova0.cli.servers import host_dependencies, host_view, servers, shares, snapshots
+from nova0.cli.servers import host_dependencies, host_view, resource_usage, servers, shares, snapshots
 from nova0.controller.auth import expiry as times
 from nova0.objects import server_properties
 
@@ -53,6 +53,7 @@ def collect(cloud: Cloud, server_id: str) -> dict[str, Any]:
             if one["server_id"] == server_id
         ],
         "volumes": [_volume(cloud, cell, one["id"]) for one in server["os-extended-volumes:volumes_attached"]],
+        "usage": resource_usage.of(cloud, f"/servers/{server_id}"),
         "host_dependencies": dependencies,
         "snapshots": own_snapshots,
         "shares": shares.of_server(cloud, server),

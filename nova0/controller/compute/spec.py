@@ -4,6 +4,7 @@ from nova0.controller.specs.model import (
     Api,
     Catalog,
     Cells,
+    Check,
     Dependent,
     Events,
     Expiry,
@@ -55,6 +56,7 @@ SPEC = ServiceSpec(
         "compute.shares",
     ),
     operations=("compute.operations",),
+    checks=(Check("disk_space", "compute.usage_history.full_disks:check", concerns_servers=True),),
     quotas=(
         Quota("instances", 10, "Maximum servers per project. -1: no limit.", "servers"),
         Quota("cores", 20, "Maximum vCPUs per project.", "class:VCPU"),

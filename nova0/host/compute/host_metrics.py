@@ -53,7 +53,7 @@ class HostMetrics:
 
     def _sample(self) -> Sample:
         user, nice, system, idle, iowait, irq, soft, steal = cpu_ticks(self._proc)
-        received, sent = self._bytes()
+        received, sent = self.network_bytes()
         return Sample(
             uptime_s=float((self._proc / "uptime").read_text().split()[0]),
             user=user + nice,
@@ -65,7 +65,7 @@ class HostMetrics:
             sent=sent,
         )
 
-    def _bytes(self) -> tuple[int, int]:
+    def network_bytes(self) -> tuple[int, int]:
         """(received, sent) by the devices of the machine, not by bridges, tunnels and guests' taps, which would
         count the same bytes again; where it has none (a container), by the interface of the default route."""
         counted = {}

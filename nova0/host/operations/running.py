@@ -8,7 +8,8 @@ import time
 from msgspec.structs import replace
 
 from nova0.host.guests.guests import Guests
-from nova0.objects.diagnostics import Diagnostics
+from nova0.mesh.errors import UnknownMethod
+from nova0.objects.diagnostics import MAX_BANDWIDTH_REPORT, Diagnostics
 from nova0.objects.errors import DriverError, InstanceNotFound, NotSupported
 from nova0.system.threads import let_others
 
@@ -48,7 +49,8 @@ def diagnostics(guests: Guests, uuid: str) -> Diagnostics:
 
 
 def report_bandwidth(guests: Guests) -> None:
-    """Send the controller the counters of each guest that has had traffic. Raises the mesh's errors."""
+    """Send the controller the counters of all guests that have had traffic, in one report. Raises the mesh's errors."""
+    found = []
     for record in guests.records.all():
         let_others()  # there may be ten thousand
         try:
@@ -57,4 +59,10 @@ def report_bandwidth(guests: Guests) -> None:
             LOG.debug("%s: no counters: %s", record.uuid, error)
             continue
         if any(nic.rx_octets or nic.tx_octets for nic in nics.values()):
-            guests.conductor().report_bandwidth(record.uuid, nics)
+            found.append((record.uuid, nics))
+    try:
+        for start in range(0, len(found), MAX_BANDWIDTH_REPORT):
+            guests.conductor().report_host_bandwidth(dict(found[start : start + MAX_BANDWIDTH_REPORT]))
+    except UnknownMethod:  # The controller has an earlier release.
+        for uuid, nics in found:
+            guests.conductor().report_bandwidth(uuid, nics)

@@ -276,7 +276,7 @@ class FakeDriver(Driver):
 
     def counters(self) -> dict[str, GuestCounters]:
         running = ((uuid, guest) for uuid, guest in self._all.items() if guest.power == PowerState.RUNNING)
-        return {uuid: made_up(uuid, guest.vcpus, guest.memory_mb) for uuid, guest in running}
+        return {uuid: made_up(uuid, guest.vcpus, guest.memory_mb, guest.volumes) for uuid, guest in running}
 
     def remove(self, uuid: str) -> None:
         guest = self._all.get(uuid)

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import math
 import time
+from collections.abc import Iterable
 
 from nova0.objects.diagnostics import GuestCounters
 
 
-def made_up(uuid: str, vcpus: int, memory_mb: int) -> GuestCounters:
+def made_up(uuid: str, vcpus: int, memory_mb: int, attachments: Iterable[str] = ()) -> GuestCounters:
     now, phase = time.monotonic(), int(uuid[:4], 16)
 
     def total(mean_per_s: float, slowness_s: float) -> int:
@@ -23,4 +24,5 @@ def made_up(uuid: str, vcpus: int, memory_mb: int) -> GuestCounters:
         disk_write_bytes=total(80_000, 110),
         net_rx_bytes=total(50_000, 90),
         net_tx_bytes=total(20_000, 130),
+        volumes=tuple((id, total(4000, 70), total(2000, 110)) for id in attachments),
     )

@@ -86,7 +86,7 @@ class NodeParts:
         self.stores.epochs.on_leader.append(self._leader_changed)
         self.opened: list[ZapHandler | Door | ListenerMonitor | sockets.StreamSockets] = []
         listen = settings.metrics_listen
-        self.metrics_server = MetricsServer(listen, lambda: self.telemetry.families()) if listen else None
+        self.metrics_server = MetricsServer(listen, lambda: self.telemetry.listener_families()) if listen else None
 
     @property
     def boot(self) -> int:

@@ -122,7 +122,12 @@ class Telemetry:
             counter(PRE + "loop_stalled_seconds_total", "Time the event loop was blocked.", value=counts.stalled_s),
             *process_families(),
 *counts.more_families(),
+            *counts.usage_families(),
         ]  # fmt: skip
+
+    def listener_families(self) -> list[Family]:
+        """Return what the HTTP listener serves."""
+        return [*self.families(), *self.this.counts.listener_families()]
 
 
 def _sum(tallies: list[Tally]) -> list[int]:

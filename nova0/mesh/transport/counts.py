@@ -31,6 +31,8 @@ class Counts:
     stalled_s: float = 0.0
     started_at: float = field(default_factory=time.monotonic)
     more_families: Callable[[], list[Family]] = list  # The process can add metrics of its own.
+    usage_families: Callable[[], list[Family]] = list  # A controller adds the resource usage of the hosts.
+    listener_families: Callable[[], list[Family]] = list  # Only the HTTP listener serves these, and not the mesh.
 
     def calls_to(self, topic: str, method: str) -> Tally:
         tally = self.asked.get((topic, method))

@@ -141,7 +141,7 @@ def services_of_worker(channel: Channel, store: Store, settings: Settings) -> Se
         store.subscribe(topic, Mailbox(partial(channel.cast, "service", "store", "publish", topic)).post)
     store.subscribe(Topic.HOSTS, partial(on_loop, channel.call, "service", "store", "publish", Topic.HOSTS))
     _pass_changes_on(channel, store)
-    remote: dict[str, Any] = {name: _Remote(channel, name) for name in ("mesh", "placement")}
+    remote: dict[str, Any] = {name: _Remote(channel, name) for name in ("mesh", "placement", "usage")}
     remote["guests"] = _Guests(channel, "guests")
     remote["traces"] = _Traces(channel, "traces")
     remote["attempts"] = _Attempts(channel, "attempts")

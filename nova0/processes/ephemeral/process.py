@@ -71,6 +71,7 @@ class EphemeralProcess:
             for machine in self._machines:
                 hosts.clear(machine, controller.store)
             self._saved.restore()
+            controller.metrics.clear()
             self.faults.forget()
             controller.services.tokens.forget()
             controller.services.attempts = Attempts()

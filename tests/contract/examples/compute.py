@@ -1,4 +1,7 @@
+from contextlib import contextmanager
+
 from tests.contract.example import Rest, unique
+from tests.contract.examples.core import reporting
 from tests.waiting import wait_until
 
 
@@ -20,6 +23,15 @@ def server(tenant):
 def terminate(ec2, id):
     ids = [one["Instances"][0]["InstanceId"] for one in ec2.describe_instances()["Reservations"]]
     ec2.terminate_instances(InstanceIds=ids, DryRun=True)
+
+
+@contextmanager
+def full_pool(lab):
+    with reporting(lab, lambda state: state["pools"][0].update(free_gb=1)):
+        yield "is nearly full"
+
+
+FAULTS = {"disk_space": full_pool}
 
 
 def backup_plan(tenant):

@@ -43,6 +43,7 @@ from nova0.host.virt.libvirt.domain import (
     cdrom,
     counters,
     disk_files,
+    file_systems,
     firmware_state,
     guest_agent,
     hardware,
@@ -136,6 +137,7 @@ class LibvirtDriver(DomainDriver):
         tunnel_address: str = "",
     ) -> None:
         super().__init__(host, cluster_id, state_dir, address=address, tunnel_address=tunnel_address)
+        self._file_systems = file_systems.Poller(self.on_guest)
         self._wanted_type = CONF.libvirt.virt_type if virt_type is None else virt_type
         self._vnc = CONF.libvirt.vnc and CONF.vnc.enabled if vnc is None else vnc
         self._dedicated = numa.cpu_set(CONF.libvirt.cpu_dedicated_set)
@@ -226,6 +228,7 @@ class LibvirtDriver(DomainDriver):
 
     def close(self) -> None:
         self._capabilities = None
+        self._file_systems.close()
         super().close()
 
     def host_state(self) -> HostState:
@@ -392,7 +395,9 @@ class LibvirtDriver(DomainDriver):
         return self.on_guest("inspecting", uuid, read, read_only=True)
 
     def counters(self) -> dict[str, GuestCounters]:
-        return self._call("reading the guests' counters", counters.of_all, read_only=True)
+        found = self._call("reading the guests' counters", counters.of_all, read_only=True)
+        mounted = self._file_systems.latest(found.keys() & self._ours)
+        return {uuid: replace(one, file_systems=mounted.get(uuid, ())) for uuid, one in found.items()}
 
     def _undefine(self, domain: Any) -> None:
         domain.undefineFlags(

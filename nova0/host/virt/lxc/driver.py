@@ -22,7 +22,7 @@ from nova0.disk_image import layout
 from nova0.drivers.findings import Look
 from nova0.host.shares import sources, usb
 from nova0.host.virt.driver import GuestDisks, disk_name
-from nova0.host.virt.lxc import application, config, helper
+from nova0.host.virt.lxc import application, config, counters, helper
 from nova0.host.virt.lxc import disks as files
 from nova0.host.virt.lxc.control import ContainerControl
 from nova0.host.virt.lxc.sessions import ContainerConsoles
@@ -34,6 +34,7 @@ from nova0.host.virt.supervised.driver import Guest
 from nova0.objects import oci
 from nova0.objects.backup import Bitmaps
 from nova0.objects.capabilities import CONTAINER, MOUNT, VETH, Capabilities, Operation
+from nova0.objects.diagnostics import GuestCounters
 from nova0.objects.errors import DriverError, ImageUnusable
 from nova0.objects.host import HostState
 from nova0.objects.instance import Instance
@@ -44,7 +45,6 @@ from nova0.system.packages import install_hint
 from nova0.system.threads import offload
 
 _HERE = Path(__file__).parent
-_PORTS = "ports"  # start.sh reads this file, with both ends of the veth, the MAC address and the MTU of each port.
 STOP_TIMEOUT_S = 9.0  # An application is killed by the second shutdown request, which follows after 10 s.
 
 
@@ -218,6 +218,9 @@ class LxcDriver(ContainerControl):
     def consoles(self) -> ContainerConsoles:
         return ContainerConsoles(self, super().consoles())
 
+    def counters(self) -> dict[str, GuestCounters]:
+        return offload(counters.of_all, [guest for guest in self._guests.values() if guest.monitor])
+
     def mend(self, uuid: str, taps: list[str]) -> list[str]:
         """Give the container the USB devices that were plugged in again, whose new nodes still belong to root."""
         guest = self.guest(uuid)
@@ -291,10 +294,10 @@ class LxcDriver(ContainerControl):
             self._write_ports(guest, [line for line in self._ports(guest) if not line.startswith(f"{port.peer} ")])
 
     def _ports(self, guest: Guest) -> list[str]:
-        return (guest.directory / _PORTS).read_text().splitlines()
+        return (guest.directory / counters.PORTS).read_text().splitlines()
 
     def _write_ports(self, guest: Guest, lines: Iterable[str]) -> None:
-        offload(atomic_file.write, guest.directory / _PORTS, "".join(f"{line}\n" for line in lines))
+        offload(atomic_file.write, guest.directory / counters.PORTS, "".join(f"{line}\n" for line in lines))
 
     def stopped(self, guest: Guest) -> None:
         """Delete the veth pairs that the kernel would delete only later, and take back the USB devices."""

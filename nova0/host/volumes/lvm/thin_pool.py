@@ -72,9 +72,10 @@ class ThinPool:
             unusable = f"{self.path} would show deleted data in new blocks: run `lvchange --zero y {self.path}`"
         if metadata >= MAX_METADATA_PERCENT:
             remedy = f"run `lvextend --poolmetadatasize +100M {self.path}`"
-            nearly_full = f"the metadata of {self.path} is {metadata:.0f}% full: {remedy}"
+            nearly_full = f"the metadata of {self.path} is at least {MAX_METADATA_PERCENT}% full: {remedy}"
         elif data >= MAX_DATA_PERCENT:
-            nearly_full = f"{self.path} is {data:.0f}% full: enlarge it with `lvextend`, or delete volumes"
+            remedy = "enlarge it with `lvextend`, or delete volumes"
+            nearly_full = f"{self.path} is at least {MAX_DATA_PERCENT}% full: {remedy}"
         elif health in ("failed", "metadata_read_only"):
             unusable = f"the state of {self.path} is {health}: repair it as lvmthin(7) describes"
         return Status(total, int(total * (100 - data) / 100), unusable, nearly_full)

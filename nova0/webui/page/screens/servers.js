@@ -1,5 +1,5 @@
 import { identity, may } from "../api.js";
-import { ago, gib, mib } from "../format.js";
+import { ago, gib, mib, percent } from "../format.js";
 import { t } from "../language.js";
 import { servers, useData } from "../live.js";
 import { serverStatusLabel } from "../statuses.js";
@@ -11,6 +11,7 @@ import { cellOf, useCells } from "./cells.js";
 import { serverKind, useDrivers } from "./server/drivers.js";
 import { offeredFor, offeredForAll } from "./server/operations.js";
 import { addressesOf, hostOf, ServerLink, Status } from "./server/status.js";
+import { spaceColumn, usageColumn, useUsage } from "./usage.js";
 
 const same = () => ({
   openstack: [`openstack server list --long${may("admin") ? " --all-projects" : ""}`, "# openstack server start|stop|reboot|delete NAME..."],
@@ -26,6 +27,7 @@ async function projectNames() {
 function List({ all }) {
   const projects = useData(["identity"], projectNames).data;
   const cells = useCells();
+  const usage = useUsage("servers");
   useDrivers();
   const [ticked, setTicked] = useState(new Set());
   const tick = (id) => setTicked(new Set(ticked.has(id) ? [...ticked].filter((one) => one !== id) : [...ticked, id]));
@@ -53,6 +55,9 @@ function List({ all }) {
     { title: t("Kind"), class: "wide", cell: serverKind },
     { title: t("Addresses"), class: "wide", cell: (one) => addressesOf(one).join(", ") },
     { title: t("Size"), class: "wide", cell: size, order: (one) => one.flavor?.ram },
+    usageColumn(t("CPU"), usage, "cpu_percent", percent),
+    usageColumn(t("Memory"), usage, "memory_mib", mib),
+    spaceColumn(usage),
     cells.length > 0 && { title: t("Cell"), class: "wide", cell: (one) => cellOf(one, cells)?.name },
     may("admin") && { title: t("Host"), class: "wide", cell: hostOf },
     may("admin") && { title: t("Project"), class: "wide", cell: (one) => projects?.get(one.tenant_id) },

@@ -10,6 +10,7 @@ import { html } from "../view.js";
 import { Badge, Card, loaded, Screen } from "../widgets.js";
 import { mountsVolumes, serverMode, supports, useDrivers } from "./server/drivers.js";
 import { bootableImages, imageOptions, MOUNT } from "./server/choices.js";
+import { Graphs, spaceColumn, useUsage } from "./usage.js";
 
 const SAME = {
   openstack: ["openstack volume list", "# openstack volume create --size 10 NAME", "# openstack server add volume SERVER NAME"],
@@ -211,14 +212,29 @@ async function read() {
   return { volumes: byName(volumes), snapshots, backups, messages, projects };
 }
 
-export default function Volumes() {
+function VolumeGraphs({ id }) {
+  const state = useData([{ kind: "volumes", id }], () => volume.get(`/volumes/${id}`));
+  return loaded(state, (found) => html`<${Screen} title=${nameOf(found.volume)} beside=${statusBadge(found.volume)} same=${SAME}>
+    <${Graphs} path="/volumes/${id}" absence=${t("A volume is sampled while a running server uses it.")} />
+  <//>`);
+}
+
+export default function Volumes({ words: [id] }) {
+  return /^[0-9a-f-]{36}$/.test(id) ? html`<${VolumeGraphs} key=${id} id=${id} />` : html`<${List} />`;
+}
+
+function List() {
+  const usage = useUsage("volumes");
   useDrivers();
   const state = useData(["volumes"], read);
   const all = servers.use().data ?? [];
   const placeOf = (one) => one["os-vol-host-attr:host"]?.split("#")[0].split("@") ?? [];
   const link = ({ server_id: id }) => html`<a href="#/servers/${id}">${all.find((one) => one.id === id)?.name ?? id}</a> `;
+  const [name, ...others] = firstColumns();
   const columns = [
-    ...firstColumns(),
+    { ...name, cell: (one) => html`<a href="#/volumes/${one.id}">${nameOf(one)}</a>` },
+    ...others,
+    spaceColumn(usage),
     { title: t("Server"), class: "wide", cell: (one) => one.attachments.map(link) },
     may("admin") && { title: t("Host"), class: "wide", cell: (one) => placeOf(one)[0] },
     may("admin") && { title: t("Pool"), class: "wide", cell: (one) => placeOf(one)[1] },

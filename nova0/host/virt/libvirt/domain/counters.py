@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any
 
-from nova0.host.virt.libvirt.domain import interfaces
+from nova0.host.virt.libvirt.domain import interfaces, volumes
 from nova0.host.virt.libvirt.library import libvirt
 from nova0.objects.diagnostics import Diagnostics, DiskCounters, GuestCounters, NicCounters
 
@@ -48,10 +49,23 @@ def of_all(conn: Any) -> dict[str, GuestCounters]:
     """In one call, which waits for no guest that is busy: some of its counters are unknown then."""
     groups = sum(getattr(libvirt, f"VIR_DOMAIN_STATS_{name}") for name in ("VCPU", "BALLOON", "BLOCK", "INTERFACE"))
     flags = libvirt.VIR_CONNECT_GET_ALL_DOMAINS_STATS_ACTIVE | libvirt.VIR_CONNECT_GET_ALL_DOMAINS_STATS_NOWAIT
-    return {domain.UUIDString(): _sums(stats) for domain, stats in conn.getAllDomainStats(groups, flags)}
+    return {domain.UUIDString(): _sums(domain, stats) for domain, stats in conn.getAllDomainStats(groups, flags)}
 
 
-def _sums(stats: dict[str, Any]) -> GuestCounters:
+def _volumes(domain: Any, stats: dict[str, Any]) -> tuple[tuple[str, int, int], ...]:
+    disks = [f"block.{n}" for n in range(stats.get("block.count", 0))]
+    remote = [one for one in disks if f"{one}.path" not in stats and f"{one}.rd.bytes" in stats]
+    with suppress(libvirt.libvirtError):  # The guest has just been deleted.
+        ids = volumes.attachments_by_device(domain) if remote else {}
+        return tuple(
+            (ids[stats[f"{one}.name"]], stats[f"{one}.rd.bytes"], stats.get(f"{one}.wr.bytes", 0))
+            for one in remote
+            if stats[f"{one}.name"] in ids
+        )
+    return ()
+
+
+def _sums(domain: Any, stats: dict[str, Any]) -> GuestCounters:
     def total(kind: str, name: str, count: str = "count") -> int | None:
         keys = [f"{kind}.{n}.{name}" for n in range(stats.get(f"{kind}.{count}", 0))]
         known = [stats[key] for key in keys if key in stats]  # an empty drive has none
@@ -66,4 +80,5 @@ def _sums(stats: dict[str, Any]) -> GuestCounters:
         disk_write_bytes=total("block", "wr.bytes"),
         net_rx_bytes=total("net", "rx.bytes"),
         net_tx_bytes=total("net", "tx.bytes"),
+        volumes=_volumes(domain, stats),
     )

@@ -179,6 +179,11 @@ def _take(domain: Any, attachment_id: str) -> bool:
     return True
 
 
+def attachments_by_device(domain: Any) -> dict[str, str]:
+    """Return the attachment ID of each volume of a running guest, by its device name."""
+    return {disk.findall("target")[0].attrib["dev"]: id for id, disk in _of(domain, live=True).items()}
+
+
 def _of(domain: Any, *, live: bool) -> dict[str, ET.Element]:
     return guest_xml.volumes(domain.XMLDesc(0 if live else libvirt.VIR_DOMAIN_XML_INACTIVE))
 

@@ -10,7 +10,8 @@ import { Badge, Copyable, Empty, Facts, loaded, Menu, Meter, Screen } from "../.
 import { Operations, startOperation, useOperations } from "../../workflows.js";
 import { move } from "../server/operations.js";
 import { hostOf, ServerLink, Status, taskOf } from "../server/status.js";
-import { useHosts } from "./host_data.js";
+import { Graphs } from "../usage.js";
+import { listHosts, useHosts } from "./host_data.js";
 
 const SAME = {
   openstack: ["openstack hypervisor list", "# openstack server migrate --live-migration --host HOST SERVER"],
@@ -76,7 +77,7 @@ function Host({ host, guests, drains }) {
       <h2><${Icon} name="hosts" />${host.name}</h2>
       <${Badge} tone=${isUp ? "good" : "bad"}>${isUp ? t("Up") : t("Down")}<//>
       ${!isEnabled && html`<${Badge} tone="busy">${drains.length ? t("Draining") : t("Disabled")}<//>`}
-      <div class="buttons"><${Menu} label=${t("More actions")} icon="more" items=${items.filter(Boolean)} /></div>
+      <div class="buttons"><a href="#/hosts/${encodeURIComponent(host.name)}">${t("Graphs")}</a><${Menu} label=${t("More actions")} icon="more" items=${items.filter(Boolean)} /></div>
     </div>
     <small>${[host.address, host.virt_type === "fake" ? t("simulated") : host.virt_type.toUpperCase(), host.disabled_reason].filter(Boolean).join(" · ")}</small>
     ${!isUp && html`<p class="problem">${t("Start the host, or run `nova0 up` on it. If it cannot be recovered, run `nova0 evacuate-host {name}`.", host)}</p>`}
@@ -151,7 +152,21 @@ function Redundancy() {
   </section>`;
 }
 
-export default function Hosts() {
+function HostGraphs({ name }) {
+  return loaded(useData(["hosts"], listHosts), (hosts) => {
+    const host = hosts.find((one) => encodeURIComponent(one.name) === name);
+    return html`<${Screen} title=${host?.name ?? t("Hosts")} same=${SAME}>
+      ${host ? html`<${Graphs} path="/hosts/${name}" memory=${host.memory_mb} absence=${t("A host is sampled while it is up.")} />`
+        : html`<${Empty} icon="hosts" title=${t("Nothing matches.")} />`}
+    <//>`;
+  });
+}
+
+export default function Hosts({ words: [name] }) {
+  return name ? html`<${HostGraphs} key=${name} name=${name} />` : html`<${AllHosts} />`;
+}
+
+function AllHosts() {
   const actions = html`<button class="primary" onClick=${attempt(addHost)}>${t("Add a host")}</button>`;
   return html`<${Screen} title=${t("Hosts")} actions=${actions} same=${SAME}>
     <${Redundancy} />

@@ -11,11 +11,11 @@ import { Card, Facts, loaded } from "../../widgets.js";
 import { addPlan, errorsOf, listPlans, removePlan, scheduleOf } from "../backups.js";
 import { ruleFields, ruleOf, Rules } from "../firewall.js";
 import { ServerShares } from "../shares.js";
+import { Graphs } from "../usage.js";
 import { ServerVolumes } from "../volumes.js";
 import { bootableImages, marked, MOUNT, START_DELAY, START_ORDER } from "./choices.js";
 import { Connect } from "./connect.js";
 import { serverKind, supports } from "./drivers.js";
-import { Metrics } from "./metrics.js";
 import { rebuild, saveAsImage } from "./operations.js";
 import { hostOf } from "./status.js";
 
@@ -125,7 +125,8 @@ export function Summary({ server, cell }) {
   const source = useData([], async () => (imageId ? image.get(`/images/${imageId}`).catch(unlessGone) : null), [imageId]).data;
   const properties = Object.entries(server.metadata ?? {}).filter(([key]) => !key.startsWith(MOUNT) && ![START_ORDER, START_DELAY].includes(key));
   return html`<div class="cards pairs"><${Connect} server=${server} image=${source} /><${Details} server=${server} source=${source} cell=${cell} /></div>
-    <${Metrics} server=${server} />
+    <${Graphs} hasLive path="/servers/${server.id}" memory=${server.flavor.ram} status=${server.status}
+      absence=${t("Only running QEMU virtual machines and containers are sampled.")} />
     <div class="cards pairs">
       ${!cell && supports(server, "volumes") && html`<${ServerVolumes} server=${server} />`}
       ${!cell && html`<${ServerShares} server=${server} />`}

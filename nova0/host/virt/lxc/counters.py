@@ -1,0 +1,115 @@
+"""Reads the resource usage of containers from /proc and /sys, without starting a program.
+
+Every path that is read belongs to the host. A container controls its own mounts, and could make a path below its root
+block forever.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from nova0.host.virt.lxc import config, helper, volume_mount
+from nova0.host.virt.lxc.setup import Setup
+from nova0.host.virt.supervised.driver import Guest
+from nova0.objects.diagnostics import MAX_FILE_SYSTEMS, FileSystem, GuestCounters
+
+PORTS = "ports"  # start.sh reads this file, with both ends of the veth, the MAC address and the MTU of each port.
+LOOP_MAJOR, SECTOR_BYTES = 7, 512
+_PAYLOAD = "/lxc.payload."  # The name of a container's cgroup begins with this.
+
+
+def of_all(guests: list[Guest]) -> dict[str, GuestCounters]:
+    """Return the counters of the running containers. One that is starting or stopping is omitted."""
+    traffic, found = _traffic(), {}
+    for guest in guests:
+        with suppress(OSError, LookupError, ValueError):
+            found[guest.uuid] = _read(guest, traffic)
+    return found
+
+
+def of_cgroup(membership: str, cgroups: Path = config.CGROUPS) -> tuple[int, int, int]:
+    """Return the vCPUs, the CPU time in nanoseconds and the memory in bytes of the container that a process is in.
+
+    `membership` is the text of /proc/PID/cgroup. The memory excludes inactive caches. Raise OSError or LookupError.
+    """
+    paths = {}
+    for line in membership.splitlines():
+        _, controllers, path = line.split(":", 2)
+        above, found, below = path.partition(_PAYLOAD)  # The container's init may have moved to a child cgroup.
+        if found:
+            paths |= dict.fromkeys(controllers.split(","), above + found + below.partition("/")[0])
+    if (cgroups / "cgroup.controllers").exists():
+        cpu = memory = f"{cgroups}{paths['']}"
+        quota, cpu_ns = _text(f"{cpu}/cpu.max").split()[0], _value(f"{cpu}/cpu.stat", "usage_usec") * 1000
+        used = int(_text(f"{memory}/memory.current")) - _value(f"{memory}/memory.stat", "inactive_file")
+    else:
+        cpu, usage, memory = (f"{cgroups}/{name}{paths[name]}" for name in ("cpu", "cpuacct", "memory"))
+        quota, cpu_ns = _text(f"{cpu}/cpu.cfs_quota_us").strip(), int(_text(f"{usage}/cpuacct.usage"))
+        used = int(_text(f"{memory}/memory.usage_in_bytes")) - _value(f"{memory}/memory.stat", "total_inactive_file")
+    return max(int(quota) // config.CPU_PERIOD_US if quota.isdecimal() else 1, 1), cpu_ns, max(used, 0)
+
+
+def _read(guest: Guest, traffic: dict[str, tuple[int, int]]) -> GuestCounters:
+    script, membership = _find_processes(guest)
+    vcpus, cpu_ns, memory = of_cgroup(membership)
+    mounts = [_mount(f"/proc/{script}/root{helper.LXC_PATH}/rootfs", "/", None)]
+    for id, volume in Setup.of(guest).volumes.items():
+        with suppress(OSError, ValueError):  # The volume is being attached or detached.
+            # Testing the lock would make a concurrent mount believe that the volume is already mounted.
+            pid = int(_text(f"{guest.directory}/{volume_mount.lock_name(id)}"))
+            if os.path.samefile(f"/proc/{pid}/cwd", guest.directory):
+                mounts.append(_mount(f"/proc/{pid}/root{volume_mount.MOUNTED}", volume.path, id))
+    taps = [line.split()[1] for line in _text(f"{guest.directory}/{PORTS}").splitlines()]
+    nics = [traffic[tap] for tap in taps if tap in traffic]
+    return GuestCounters(
+        vcpus=vcpus,
+        cpu_ns=cpu_ns,
+        memory_mib=memory >> 20,
+        disk_read_bytes=sum(io[0] for _, io in mounts),
+        disk_write_bytes=sum(io[1] for _, io in mounts),
+        net_rx_bytes=sum(sent for _, sent in nics),  # A container receives what the host's end of its veth sends.
+        net_tx_bytes=sum(received for received, _ in nics),
+        file_systems=tuple(one for one, _ in mounts[:MAX_FILE_SYSTEMS]),
+        volumes=tuple((one.attachment_id, *io) for one, io in mounts if one.attachment_id),
+    )
+
+
+def _find_processes(guest: Guest) -> tuple[int, str]:
+    """Return the process ID of start.sh, and the cgroups of the container's first process. Raise LookupError."""
+    for script in _children(guest.monitor):
+        for lxc in _children(script):
+            for init in _children(lxc):
+                if _PAYLOAD + guest.uuid in (membership := _text(f"/proc/{init}/cgroup")):
+                    return script, membership
+    raise LookupError(guest.uuid)
+
+
+def _children(pid: int) -> Iterator[int]:
+    return map(int, _text(f"/proc/{pid}/task/{pid}/children").split())
+
+
+def _mount(directory: str, path: str, attachment_id: str | None) -> tuple[FileSystem, tuple[int, int]]:
+    """Return the file system on a loop device, and the bytes that were read from and written to that device."""
+    device, space = os.stat(directory).st_dev, os.statvfs(directory)
+    if os.major(device) != LOOP_MAJOR:
+        raise FileNotFoundError(directory)
+    io = _text(f"/sys/dev/block/{LOOP_MAJOR}:{os.minor(device)}/stat").split()
+    return FileSystem.of(path, space, attachment_id), (int(io[2]) * SECTOR_BYTES, int(io[6]) * SECTOR_BYTES)
+
+
+def _traffic() -> dict[str, tuple[int, int]]:
+    """Return the received and the sent bytes of each interface of the host."""
+    rows = (line.replace(":", " ").split() for line in _text("/proc/net/dev").splitlines()[2:])
+    return {row[0]: (int(row[1]), int(row[9])) for row in rows}
+
+
+def _value(path: str, key: str) -> int:
+    return int(dict(map(str.split, _text(path).splitlines()))[key])
+
+
+def _text(path: str) -> str:
+    with open(path, "rb", buffering=0) as file:
+        return file.read().decode(errors="replace")
