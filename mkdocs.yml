@@ -37,6 +37,7 @@ nav:
       - how-to/evacuate.md
       - how-to/backup.md
       - how-to/restore.md
+      - how-to/usage-history.md
       - how-to/troubleshooting.md
       - how-to/trace.md
       - how-to/servers.md

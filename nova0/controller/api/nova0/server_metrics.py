@@ -68,7 +68,7 @@ def prometheus(request: Request) -> Answer:
 
 
 def _history(request: Request, kind: str, id: str, host: str = "") -> dict[str, Any]:
-    usage, span = request.services.usage, request.query.get("range", "hour")
+    usage, span = request.services.usage, request.query.get("range") or "hour"
     return {"metrics": usage.history(kind, id, span, host) if usage else {"interval_s": 0, "samples": []}}
 
 

@@ -35,7 +35,7 @@ def of_cgroup(membership: str, cgroups: Path = config.CGROUPS) -> tuple[int, int
 
     `membership` is the text of /proc/PID/cgroup. The memory excludes inactive caches. Raise OSError or LookupError.
     """
-    paths = {}
+    paths: dict[str, str] = {}
     for line in membership.splitlines():
         _, controllers, path = line.split(":", 2)
         above, found, below = path.partition(_PAYLOAD)  # The container's init may have moved to a child cgroup.

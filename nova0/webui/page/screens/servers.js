@@ -43,7 +43,7 @@ function List({ all }) {
       ${offeredForAll(chosen).map(([label, run, tone]) => html`<button key=${label} class=${tone} disabled=${!run} onClick=${run}>${label}</button>`)}
     </div>`;
   }
-  const size = ({ flavor }) => flavor?.vcpus && `${flavor.vcpus} vCPU · ${mib(flavor.ram)} · ${gib(flavor.disk)}`;
+  const size = (show) => ({ flavor }) => flavor?.vcpus && show(flavor);
   const columns = [
     may("member") && {
       class: "tick",
@@ -54,10 +54,9 @@ function List({ all }) {
     { title: t("Status"), text: (one) => serverStatusLabel(one.status), cell: (one) => html`<${Status} server=${one} />` },
     { title: t("Kind"), class: "wide", cell: serverKind },
     { title: t("Addresses"), class: "wide", cell: (one) => addressesOf(one).join(", ") },
-    { title: t("Size"), class: "wide", cell: size, order: (one) => one.flavor?.ram },
-    usageColumn(t("CPU"), usage, "cpu_percent", percent),
-    usageColumn(t("Memory"), usage, "memory_mib", mib),
-    spaceColumn(usage),
+    usageColumn(t("CPU"), usage, "cpu_percent", percent, size(({ vcpus }) => `${vcpus} vCPU`)),
+    usageColumn(t("Memory"), usage, "memory_mib", mib, size(({ ram }) => mib(ram))),
+    spaceColumn(t("Disk"), usage, size(({ disk }) => gib(disk))),
     cells.length > 0 && { title: t("Cell"), class: "wide", cell: (one) => cellOf(one, cells)?.name },
     may("admin") && { title: t("Host"), class: "wide", cell: hostOf },
     may("admin") && { title: t("Project"), class: "wide", cell: (one) => projects?.get(one.tenant_id) },

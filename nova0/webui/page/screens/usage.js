@@ -64,8 +64,6 @@ function Chart({ title, metrics: { samples, interval_s: step, until }, lines, mi
   </figure>`;
 }
 
-const spaceText = (used, total) => `${bytes(used)} / ${bytes(total)}`;
-
 /** Shows the history of the object at `path`. Only a server has a live graph, and `memory` is in MiB. */
 export function Graphs({ path, memory, hasLive, status, absence }) {
   const [range, setRange] = useState(hasLive ? "live" : "hour");
@@ -89,9 +87,11 @@ export function Graphs({ path, memory, hasLive, status, absence }) {
   </div>`;
   return html`<${Card} title=${t("Graphs")} icon="doctor" actions=${buttons}>
     ${loaded(state, ({ metrics }) => metrics.samples.length
-      ? html`<div class="graphs">${charts(metrics)}</div>
-        ${metrics.file_systems?.length > 0 && html`<h3>${t("File systems")}</h3>
-          <div class="graphs">${metrics.file_systems.map((one) => html`<${Meter} label=${one.path} used=${one.used_bytes} limit=${one.total_bytes} show=${bytes} />`)}</div>`}`
+      ? html`<div class="graphs">${charts(metrics)}
+        ${metrics.file_systems?.length > 0 && html`<div class="mounts"><b>${t("File systems")}</b>
+          ${metrics.file_systems.map((one) => html`<${Meter} label=${one.path} used=${one.used_bytes} limit=${one.total_bytes} show=${bytes} />`)}
+        </div>`}
+      </div>`
       : html`<${Empty} compact title=${t("No samples yet.")} text=${absence} />`)}
   <//>`;
 }
@@ -102,11 +102,15 @@ export function useUsage(kind) {
   return useData([], read, [], REFRESH_MS).data ?? new Map();
 }
 
-/** Returns a column that shows one value of each row's last sample. It is not searched. */
-export function usageColumn(title, usage, key, show) {
+/** Returns a column with one value of each row's last sample, above the row's `size`. Only the size is searched. */
+export function usageColumn(title, usage, key, show, size = () => "") {
   const value = (row) => usage.get(row.id)?.[key];
-  return { title, class: "wide", text: () => "", order: value, cell: (row) => (value(row) == null ? "" : show(value(row), usage.get(row.id))) };
+  const cell = (row) => html`<div class="usage">${value(row) != null && show(value(row), usage.get(row.id))}<small>${size(row)}</small></div>`;
+  return { title, class: "wide", text: (row) => size(row) || "", order: value, cell };
 }
 
-export const spaceColumn = (usage) => usageColumn(t("Used space"), usage, "disk_used_bytes", (used, { disk_total_bytes: total }) =>
-  html`<span class=${used >= 0.9 * total && "error"} title=${spaceText(used, total)}>${percent((100 * used) / Math.max(total, 1))}</span>`);
+export function spaceColumn(title, usage, size) {
+  const share = (sample) => sample?.disk_total_bytes && (100 * sample.disk_used_bytes) / sample.disk_total_bytes;
+  const show = (used, sample) => html`<span class=${share(sample) >= 90 && "error"} title="${bytes(used)} / ${bytes(sample.disk_total_bytes)}">${percent(share(sample))}</span>`;
+  return { ...usageColumn(title, usage, "disk_used_bytes", show, size), order: (row) => share(usage.get(row.id)) };
+}

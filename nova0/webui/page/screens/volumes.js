@@ -234,7 +234,7 @@ function List() {
   const columns = [
     { ...name, cell: (one) => html`<a href="#/volumes/${one.id}">${nameOf(one)}</a>` },
     ...others,
-    spaceColumn(usage),
+    spaceColumn(t("Used space"), usage),
     { title: t("Server"), class: "wide", cell: (one) => one.attachments.map(link) },
     may("admin") && { title: t("Host"), class: "wide", cell: (one) => placeOf(one)[0] },
     may("admin") && { title: t("Pool"), class: "wide", cell: (one) => placeOf(one)[1] },
