@@ -74,6 +74,14 @@ def test_the_default_hour_includes_the_minutes_before_a_restart(world, server):
     assert saved["memory_mib"] == 7 and saved.keys() == new.keys() and "disk_used_bytes" not in new
 
 
+def test_a_reset_deletes_all_history(world, server):
+    sample(world)
+    (metrics := world.machines["ctl"].metrics).save(everything=True)
+    assert (world.controller_dir / "history/hosts/lab1").exists()
+    metrics.clear()
+    assert history(world, "hosts/lab1", "year")["samples"] == [] and not (world.controller_dir / "history").exists()
+
+
 def test_members_see_only_their_own_projects(world, server):
     attach(world, server, volume := world.new_volume())
     sample(world)

@@ -69,7 +69,7 @@ def server(cloud) -> str:
 
 
 def each_screen(tab, server: str):
-    for screen in (*SCREENS, *ADMIN_SCREENS, *(f"servers/{server}/{one}" for one in SERVER_TABS)):
+    for screen in (*SCREENS, *ADMIN_SCREENS, "hosts/lab1", *(f"servers/{server}/{one}" for one in SERVER_TABS)):
         tab.go(screen)
         if screen.endswith(("/screen", "/serial")):
             expect(tab.main.locator(".console .connection")).to_have_class(re.compile("live"))

@@ -247,6 +247,29 @@ def test_a_volume_is_made_attached_copied_and_deleted(cloud, visit):
 
 
 @pytest.mark.full
+def test_servers_volumes_and_hosts_have_graphs_and_the_list_shows_usage(cloud, visit):
+    cloud.running("busy")
+    tab = visit()
+    tab.go("servers")
+    expect(tab.row("busy")).to_contain_text(re.compile(r"\d+ MiB\s*\d+ MiB"), timeout=90_000)
+    tab.go("volumes")
+    tab.do("Add a volume", {"name": "logs", "size": "1"})
+    tab.do("Attach", {"serverId": "busy"}, tab.row("logs"))
+    for screen, link, charts in (("volumes", "logs", 1), ("hosts", "Graphs", 4)):
+        tab.go(screen)
+        tab.main.get_by_role("link", name=link).first.click()
+        expect(tab.main.locator(".chart .line").first).to_have_attribute("d", re.compile("M.*L"))
+        tab.click("Year")
+        expect(tab.main.locator(".chart")).to_have_count(charts)
+        tab.main.locator(".chart").first.hover()
+        expect(tab.main.locator(".chart .cursor")).to_have_count(charts)
+    tab.go("volumes")
+    tab.do("Detach", within=tab.row("logs"))
+    expect(tab.row("logs")).to_contain_text("Available")
+    tab.do("Delete", within=tab.row("logs"))
+    expect(tab.row("logs")).to_have_count(0)
+
+
 def test_a_root_volume_outlives_its_server_and_its_backup_outlives_it(cloud, visit):
     tab = visit()
     tab.go("launch")

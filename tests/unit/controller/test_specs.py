@@ -117,7 +117,8 @@ def test_a_missing_file_is_an_issue_until_its_resource_is_deleted(store, tmp_pat
 
 def test_a_failed_check_is_an_issue_and_hides_no_other(store, tmp_path, monkeypatch):
     monkeypatch.setattr(machines, "incompatible", lambda _: 1 / 0)
-    found = issues.find(SimpleNamespace(store=store, state_dir=tmp_path, mesh=None, hosts=SimpleNamespace(all=list)))
+    hosts = SimpleNamespace(all=list)
+    found = issues.find(SimpleNamespace(store=store, state_dir=tmp_path, mesh=None, usage=None, hosts=hosts))
     assert [one.what for each in found.values() for one in each] == ["the health check versions failed"]
     assert found["cells"] == []
 
