@@ -39,6 +39,7 @@ nav:
       - how-to/quotas.md
       - how-to/backup.md
       - how-to/restore.md
+      - how-to/usage-history.md
       - how-to/troubleshooting.md
       - how-to/trace.md
       - how-to/servers.md

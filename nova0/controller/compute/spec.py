@@ -93,7 +93,10 @@ SPEC = ServiceSpec(
         Events("profiles"),
         Events("shares"),
     ),
-    checks=(Check("backup_plans", "compute.backup_health:issues"),),
+    checks=(
+        Check("backup_plans", "compute.backup_health:issues"),
+        Check("disk_space", "compute.usage_history.full_disks:check", concerns_servers=True),
+    ),
     cells=Cells.COPIED,
     parent_paths=("/v2/servers/", "/v2.1/servers/", "/nova0/v1/servers/", "/nova0/v1/tunnel/", "/nova0/v1/bandwidth/"),
     omitted=(

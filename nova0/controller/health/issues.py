@@ -62,7 +62,7 @@ def identities(check: str, found: list[Issue]) -> list[str]:
     seen, ids = Counter[tuple[str, ...]](), []
     for one in found:
         words = re.split(r"[,:(]", one.what, maxsplit=1)[0].split()
-        key = (check, one.host, one.server, *(word for word in words if not word.replace(".", "").isdigit()))
+        key = (check, one.server or one.host, *(word for word in words if not word.replace(".", "").isdigit()))
         seen[key] += 1
         ids.append(hashlib.sha256(repr((key, seen[key])).encode()).hexdigest()[:16])
     return ids

@@ -2,6 +2,7 @@ import json
 from contextlib import contextmanager
 
 from tests.contract.example import Rest, unique
+from tests.contract.examples.core import reporting
 from tests.waiting import wait_until
 
 
@@ -23,6 +24,12 @@ def server(tenant):
 def terminate(ec2, id):
     ids = [one["Instances"][0]["InstanceId"] for one in ec2.describe_instances()["Reservations"]]
     ec2.terminate_instances(InstanceIds=ids, DryRun=True)
+
+
+@contextmanager
+def full_pool(lab):
+    with reporting(lab, lambda state: state["pools"][0].update(free_gb=1)):
+        yield "is nearly full"
 
 
 def backup_plan(tenant):
@@ -76,3 +83,4 @@ EXAMPLES = {
     ),
 }
 SETTINGS = {"backup plan": backup_plan, "server snapshot": server_snapshot, "share": share, "ratio": allocation_ratio}
+FAULTS = {"backup_plans": failed_plan, "disk_space": full_pool}
