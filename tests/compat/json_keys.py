@@ -45,7 +45,9 @@ DATA_KEYS = {
     "schedule explain": [".order[].weights", ".cells.order[].weights"],
     "schedule record": ["[].host.metrics"],
     "schedule simulate": [".reasons", ".servers"],
+    "show": [".usage"],  # Whether this and the rows of `top --servers` exist depends on the time of the first sample.
     "store accept": [".missing"],
+    "top": [".servers[]"],
     "watch": [".arguments"],
 }
 

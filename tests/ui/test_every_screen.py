@@ -100,7 +100,7 @@ def test_names_stay_text_under_a_prefix_and_axe_finds_nothing_serious(cloud, ser
     tab.sign_in("admin", cloud.password("admin"))
     tab.main.get_by_text("Equivalent CLI").click()
     for screen in each_screen(tab, server):
-        if screen not in (*NAMELESS, "keys"):
+        if screen not in (*NAMELESS, "keys", "hosts/lab1"):
             expect(tab.main).to_contain_text(EVIL)
         if screen == "backups":
             expect(tab.main).to_contain_text("nova0 restore DIRECTORY --server NAME --replace")

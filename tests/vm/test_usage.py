@@ -74,7 +74,9 @@ def test_a_guest_agent_reports_the_space_of_a_virtual_machine_and_of_its_volume(
     lab.launch("tiny", "vm")
     lab.do("volume", "create", "disk", 1)
     lab.do("volume", "attach", "disk", "vm")
-    lab.shell("vm", "until [ -e /dev/vdb ]; do sleep 1; done; mke2fs -q /dev/vdb 32768 && mkdir /d && mount /dev/vdb /d")
+    lab.shell(
+        "vm", "until [ -e /dev/vdb ]; do sleep 1; done; mke2fs -q /dev/vdb 32768 && mkdir /d && mount /dev/vdb /d"
+    )
     lab.shell("vm", "dd if=/dev/zero of=/d/file bs=1M; sync")
     usage = until_usage(lab, "vm", lambda one: "/d on volume" in reason(lab))
     assert reason(lab).count("nearly full") == 1 and 0 < usage["disk_used_bytes"] < usage["disk_total_bytes"] / 2

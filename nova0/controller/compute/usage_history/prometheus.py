@@ -38,7 +38,7 @@ def of_objects(kind: str, objects: Iterable[tuple[dict[str, str], GuestCounters]
         for family, value in zip(found, values, strict=True):
             if value is not None:
                 family.samples.append(Sample(labels, value))
-    return [family for family in found if family.samples]
+    return [family for family in found if kind != "volume" or "_disk_" in family.name or "_filesystem_" in family.name]
 
 
 def of_pools(reports: Mapping[str, StorageReport]) -> list[Family]:
