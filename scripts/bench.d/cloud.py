@@ -178,7 +178,7 @@ class Cloud:
         body["auth"]["identity"]["password"]["user"] = {"name": "admin", "domain": {"id": "default"}, "password": admin}
         body["auth"]["scope"]["project"]["name"] = "admin"
         token = requests.post(f"{self.url}/identity/v3/auth/tokens", json=body, timeout=30).headers["X-Subject-Token"]
-        mine = answer.json()["token"]["project"]["id"]
+        self.admin_token, mine = token, answer.json()["token"]["project"]["id"]
         for path, unlimited in (
             ("v2.1/os-quota-sets", {"quota_set": {"instances": -1, "cores": -1, "ram": -1}}),
             ("network/v2.0/quotas", {"quota": {"port": -1}}),

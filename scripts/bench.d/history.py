@@ -26,6 +26,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 from nova0.controller.compute.metrics import SAVE_INTERVAL_S
 from nova0.controller.compute.usage_history import archive
 from nova0.host.image.tiny import root_filesystem
+from tests.ports import free_port
 from tests.upgrade.releases import Environment, Release
 from tests.vm.hosts import Switch
 from tests.vm.mixed_lab import MixedLab
@@ -72,6 +73,11 @@ def idle(args: argparse.Namespace) -> Rows:
         ):
             for one in (new, old):
                 one.crowd(SERVERS)
+            destination = {"alert_destination": {"url": f"mailto://127.0.0.1:{free_port()}?from=cloud@example.org"}}
+            headers = {"X-Auth-Token": new.admin_token}
+            new.session.post(
+                f"{new.url}/nova0/v1/alert-destinations", json=destination, headers=headers
+            ).raise_for_status()
             time.sleep(SETTLED_S)
             before = written(new)
             time.sleep(SAVE_INTERVAL_S)

@@ -2,8 +2,8 @@
 
 import json
 import re
-import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -14,7 +14,8 @@ from tests.ports import free_port
 from tests.waiting import wait_until
 
 RULES = Path(__file__).parents[2] / "conf/prometheus-rules.yml"
-needs_promtool = pytest.mark.skipif(not shutil.which("promtool"), reason="needs promtool: apt-get install prometheus")
+PROMTOOL = Path(sys.prefix, "promtool/usr/bin/promtool")
+needs_promtool = pytest.mark.skipif(not PROMTOOL.exists(), reason="needs promtool, which `scripts/test full` unpacks")
 
 
 @pytest.fixture(scope="module")
@@ -59,13 +60,13 @@ def test_the_listener_has_series_of_servers_only_with_the_option_and_other_nodes
 @needs_promtool
 def test_promtool_accepts_the_series(lab):
     lines = scrape(lab, NOVA0_EXPORT_SERVER_METRICS="true").splitlines(keepends=True)
-    usage = "".join(line for line in lines if re.search("nova0_(host|pool|server|volume)_", line))
-    subprocess.run(["promtool", "check", "metrics"], input=usage, text=True, check=True)
+    usage = "".join(line for line in lines if re.search("nova0_(host|pool|server|volume|backup|health)_", line))
+    subprocess.run([PROMTOOL, "check", "metrics"], input=usage, text=True, check=True)
 
 
 @needs_promtool
 def test_promtool_accepts_the_rules_and_they_fire(tmp_path):
-    subprocess.run(["promtool", "check", "rules", RULES], check=True)
+    subprocess.run([PROMTOOL, "check", "rules", RULES], check=True)
     series = {
         'up{job="nova0"}': "0x200",
         'nova0_health_issues{check="liveness"}': "1x200",
@@ -88,4 +89,4 @@ def test_promtool_accepts_the_rules_and_they_fire(tmp_path):
         "tests": [{"interval": "1m", "input_series": inputs, "promql_expr_test": [firing]}],
     }
     (tmp_path / "test.yml").write_text(json.dumps(test))
-    subprocess.run(["promtool", "test", "rules", tmp_path / "test.yml"], check=True)
+    subprocess.run([PROMTOOL, "test", "rules", tmp_path / "test.yml"], check=True)
