@@ -14,6 +14,7 @@ from nova0.system.clock import utc_minute
 
 FAILING_AFTER_S = 60.0  # A task is reported when its consecutive failures span this time.
 RUN_LIMIT_S = 600.0
+FINISHED_AFTER_S = 300.0  # Until then, a new greenlet can continue the task of one that has returned.
 MAX_CAUSE_LENGTH = 300
 _causes: ContextVar[list[str]] = ContextVar("causes")
 
@@ -73,7 +74,7 @@ class Tasks:
             subject, since = f'the task "{name}"', utc_minute(task.since)
             if crash := getattr(task.greenlet, "exception", None):
                 found.append(f"{subject} has stopped (since {since}): {_cause(crash)}")
-            elif task.greenlet.dead and now - task.ended > FAILING_AFTER_S:
+            elif task.greenlet.dead and now - task.ended > FINISHED_AFTER_S:
                 del self._tasks[name]
             elif task.deadline is not None and now > task.deadline:
                 found.append(f"{subject} is overdue (since {since}): its run does not end")

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import json
+import time
 from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
 from nova0.agents.compute import ComputeAgent
 
+from nova0.controller.auth.expiry import EXPIRES_AT, written
 from nova0.controller.compute import usage_audit as usage
+from nova0.controller.compute.hosts import removals
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.notifications import payloads
@@ -17,6 +20,7 @@ from nova0.host.operations import running
 from nova0.mesh.errors import UnknownMethod
 from nova0.objects.diagnostics import NicCounters
 from nova0.objects.states import PowerState
+from nova0.system import tasks
 from tests.operations.cases import CASES, ready_for
 from tests.waiting import wait_until
 
@@ -42,6 +46,36 @@ def test_a_state_ends_after_its_time_even_under_a_lock(world, option, case, time
     option(timeout, 300)
     assert run() == "1 due"
     assert world.rested(server)["status"] == ("gone" if case == "restore" else CASES[case].ends)
+
+
+def test_an_expired_server_whose_stop_keeps_failing_is_reported(world, option, monkeypatch):
+    def problems():
+        with watched.run("expiry"):
+            world.conductor.end_expired_servers()
+        world.wait_idle()
+        return watched.problems()
+
+    monkeypatch.setattr(tasks, "FAILING_AFTER_S", 0)
+    watched, server = tasks.Tasks(), world.boot()
+    world.store.write(lambda: InstanceRow.change({"uuid": server}, metadata={EXPIRES_AT: written(time.time() - 9)}))
+    option("fail", {"shut_down": "*", "cut_power": "*"}, "fake")
+    assert problems() == []
+    option("fail", {}, "fake")
+    [problem] = problems()
+    assert f"server {server}: lab" in problem and "simulated failure" in problem
+    assert problems() == []
+
+
+def test_a_stale_guest_that_cannot_be_removed_is_reported(world, option, monkeypatch):
+    controller, server = world.conductor.controller, world.boot(host="lab1")
+    with monkeypatch.context() as patch:
+        patch.setattr(tasks, "FAILING_AFTER_S", 0)
+        patch.setattr(removals, "still_unassigned", lambda *_: SimpleNamespace(generation=1, reason="deleted"))
+        option("fail", {"remove": "*"}, "fake")
+        controller.removals.ask("lab1", [SimpleNamespace(uuid=server)])
+        [problem] = wait_until(controller.bus.tasks.problems)
+    option("fail", {}, "fake")
+    assert '"clean up the compute agent of lab1" keeps failing' in problem and "simulated failure" in problem
 
 
 @pytest.mark.covers("S282")

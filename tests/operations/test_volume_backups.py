@@ -192,7 +192,8 @@ def test_usage_counts_each_size_for_as_long_as_it_was_there(world, monkeypatch):
         [one] = at_hour(20, "GET", f"/nova0/v1/volume-usage?end=2999-01-01T00:00:00{query}").json()["volume_usages"]
         return [round(one[f"{kind}_gib_hours"], 1) for kind in ("volume", "snapshot", "backup")]
 
-    world.sql("DELETE FROM volume_usage")  # The volumes of earlier tests count for as long as those tests ran.
+    # The volumes of earlier tests would count for as long as those tests ran.
+    world.store.write(usage.VolumeUsageRow.delete().execute)
     volume, _ = world.new_volume(size=2), world.new_volume(size=1)
     [(start,)] = world.sql("SELECT created_at FROM volume WHERE id = ?", volume)
     at_hour(0, "POST", f"{V}/snapshots", {"snapshot": {"volume_id": volume}})

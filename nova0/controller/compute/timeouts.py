@@ -15,9 +15,9 @@ from oslo_config import cfg
 from nova0.config import declare
 from nova0.controller.conductor import cancellation
 from nova0.controller.db.compute_tables import InstanceRow, StartPermissionRow
-from nova0.controller.db.operation_tables import UNDER_WAY, OperationRow
+from nova0.controller.db.operation_tables import UNDER_WAY, UNFINISHED, OperationRow
 from nova0.controller.db.store import Store
-from nova0.controller.errors import ApiError
+from nova0.controller.errors import ApiError, Conflict
 from nova0.controller.servers import server_actions
 from nova0.objects.states import TaskState, VmState
 from nova0.system.tasks import note_failure
@@ -82,14 +82,20 @@ def _older(store: Store, kind: str, seconds: int) -> Any:
 def each(store: Store, table: Any, due: Any, act: Callable[[Any], Any]) -> str:
     """Each in a transaction of its own, if it is still due there; one that fails stops no other."""
 
-    def closure(uuid: str) -> None:
+    def closure(uuid: str) -> str | None:
+        """Return the error of the previous attempt, if this one repeats an operation that has failed."""
         if row := table.get_or_none(due, table.uuid == uuid):
             act(row)
+            match OperationRow.where("subject = ? ORDER BY id DESC LIMIT 2", uuid):
+                case [new, old] if new.kind == old.kind and new.state in UNFINISHED and old.state == "failed":
+                    return str(old.error)
+        return None
 
     uuids, refused = store.read(lambda: [row.uuid for row in table.select(table.uuid).where(due)]), 0
     for uuid in uuids:
         try:
-            store.write(partial(closure, uuid))
+            if earlier_error := store.write(partial(closure, uuid)):
+                note_failure(Conflict(f"server {uuid}: {earlier_error}"))
         except (ApiError, msgspec.ValidationError) as error:
             refused += 1
             note_failure(error)

@@ -23,6 +23,7 @@ from nova0.objects.errors import ControllerUnavailable, DriverError, NetworkErro
 from nova0.objects.volume import Volume
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.volume import VolumeAPI
+from nova0.system.tasks import note_failure
 
 log = logging.getLogger(__name__)
 NOT_NOW = (Unreachable, CallTimeout, Busy, Cancelled, OutcomeUnknown, StoreMismatch, ControllerUnavailable)
@@ -106,6 +107,8 @@ def deliver(store: Store, bus: Bus, call: DeferredCallRow, timeout_s: float | No
         failed = isinstance(error, DriverError | NetworkError | VolumeError) and call.method not in _SETTLED_BY_A_REPORT
         overtaken = isinstance(error, Stale) and call.method in _KEPT_WHEN_OVERTAKEN and is_on_host
         expired = retry.FAILED_DEFERRED_CALL.is_exhausted(elapsed_s=now() - call.created_at)
+        if failed:
+            note_failure(error)
         if is_compute and (failed or overtaken) and not expired:
             bus.acknowledge([request_id])
             return

@@ -28,6 +28,7 @@ from nova0.controller.s3.checksums import Checksum
 from nova0.controller.s3.tables import FileRow
 from nova0.objects import state_files
 from nova0.system import atomic_file
+from nova0.system.tasks import note_failure
 from nova0.system.threads import offload
 
 DIRECTORY = state_files.OBJECTS.path
@@ -151,10 +152,12 @@ def release_part(row: FileRow) -> FileRow:
 def remove(store: Store, state_dir: Path, released: list[FileRow]) -> None:
     """Remove released files. Those that a download or a backup still reads are left for `sweep`."""
     if released:
-        with suppress(OSError, StoreUnavailable):
+        try:
             removed = offload(_remove_unused, state_dir, released)
             for start in range(0, len(removed), BATCH):
                 store.write(partial(_forget, removed[start : start + BATCH]))
+        except (OSError, StoreUnavailable) as error:
+            note_failure(error)
 
 
 def sweep(store: Store, state_dir: Path) -> None:

@@ -21,6 +21,7 @@ from nova0.mesh.errors import MeshError
 from nova0.objects.host import UnassignedGuest
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.volume import VolumeAPI
+from nova0.system.tasks import note_failure
 
 log = logging.getLogger(__name__)
 AT_ONCE = 50  # hosts asked at once; the others are asked after their next comparison
@@ -60,10 +61,11 @@ class Removals:
     def _deliver(self, host: str, topic: str, calls: list[DeferredCallRow], uuids: list[str]) -> None:
         removed = 0
         try:
-            for call in calls:
-                deferred_calls.deliver(self._context.store, self._context.bus, call)
-            for uuid in uuids:
-                removed += self._remove(host, uuid)
+            with self._context.bus.tasks.run(f"clean up the {topic} agent of {host}", limit_s=3600):
+                for call in calls:
+                    deferred_calls.deliver(self._context.store, self._context.bus, call)
+                for uuid in uuids:
+                    removed += self._remove(host, uuid)
         except NOT_NOW as error:
             what = "stale guests" if topic == ComputeAPI.topic else "temporary volume copies"
             log.info("%s: removing %s failed: %s; retrying", host, what, error.message)
@@ -85,6 +87,7 @@ class Removals:
         except NOT_NOW:
             raise
         except MeshError as error:
+            note_failure(error)
             log.warning("%s could not clean up server %s, which was %s: %s", host, uuid, now.reason, error.message)
             return False
         self._context.bus.acknowledge([asked])
