@@ -12,6 +12,7 @@ import pytest
 
 import nova0
 from nova0.host.image import tiny
+from tests import alert_receivers
 from tests.upgrade.released_cloud import documented_commands, is_running
 from tests.upgrade.releases import PREVIEW, RELEASES, Environment, Release
 from tests.vm.hosts import Switch
@@ -90,7 +91,8 @@ def test_guests_keep_running_through_an_upgrade(
     try:
         lab = ReleasedLab(switch, capability_cache, tiny_image.manifest.parent, tmp_path, release)
         try:
-            upgrade_with_guests(lab, release, tmp_path)
+            with alert_receivers.webhook(tmp_path / "webhook", lab.enter(lab.first)) as webhook:
+                upgrade_with_guests(lab, release, tmp_path, webhook)
         finally:
             for environment in lab.environments.values():
                 environment.install(None)
@@ -99,7 +101,7 @@ def test_guests_keep_running_through_an_upgrade(
         switch.close()
 
 
-def upgrade_with_guests(lab: ReleasedLab, release: Release, backup_dir: Path) -> None:
+def upgrade_with_guests(lab: ReleasedLab, release: Release, backup_dir: Path, webhook: alert_receivers.Webhook) -> None:
     lab.nova0("lab1", "up", "--daemon", "--host", "lab1")
     token = lab.nova0("lab1", "token").split()[-1]
     lab.nova0("lab2", "join", token if release is PREVIEW else "-", "--daemon", "--host", "lab2", said=token)
@@ -123,12 +125,18 @@ def upgrade_with_guests(lab: ReleasedLab, release: Release, backup_dir: Path) ->
         if release is PREVIEW and host == "lab1":
             continue  # The guest on the incompatible host cannot be reached through the controller yet.
         wait_until(lambda: len(lab.versions()) == 3, "all nodes are up again", interval_s=0.5)
+        if host == ("lab2" if release is PREVIEW else "lab1"):
+            lab.nova0("lab1", "alert", "add", webhook.url)
         assert {name: lab.boot_id(name) for name in servers} == boot_ids
         wait_until(lambda: lab.pings("first", servers["second"]["addresses"][0]), "the guests reach each other")
 
     assert set(lab.versions().values()) == {nova0.__version__}
     assert lab.qemu_pids() == qemu_pids
     assert {server["status"] for server in lab.servers().values()} == {"ACTIVE"}
+    # An alert about the upgrade would arrive before the one about this plan.
+    for line in ("quota image_count_total=0", "backup-plan add first"):
+        lab.nova0("lab1", *line.split())
+    assert [one["check"] for one in webhook.wait_for(1, timeout_s=300)["began"]] == ["backup_plans"]
     for name in servers:
         lab.nova0("lab1", "rm", name)
     wait_until(lambda: not any(lab.qemu_pids().values()), "the new version has deleted the old guests")
