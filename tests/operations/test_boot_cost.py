@@ -9,6 +9,7 @@ from nova0.controller.compute.operations import boot
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.host.operations import prepare
 from nova0.objects.host import SERVICE_VERSION
+from tests import writer_time
 from tests.operations.test_crash_matrix import crash_everywhere
 from tests.operations.world import CONTROLLER
 from tests.waiting import wait_until
@@ -38,7 +39,8 @@ def test_a_boot_takes_five_commits_one_call_and_a_bounded_number_of_statements(w
     run, reads, writes, calls = world.store._run, {}, [], watch_calls(world)
 
     def counted(job):
-        before, module = DATABASE.statements, job.function.__module__
+        function = job.function.func if isinstance(job.function, writer_time._OfRequest) else job.function
+        before, module = DATABASE.statements, function.__module__
         run(job)
         if module.endswith(BOOT_MODULES) and "after" in job.tags:
             writes.append(DATABASE.statements - before)

@@ -24,7 +24,7 @@ OPTIONS = {
 }
 HOST_OPTIONS = {"NOVA0_FAKE__FAIL": "start:bad*"}
 EVIL = """'"><img id=evil src=x onerror=alert(1)>$(touch x){name}"""
-NAMELESS = ("quotas", "mesh", "doctor")  # screens that show nothing that a tenant has named
+NAMELESS = ("quotas", "mesh", "doctor", "alerts")  # screens that show nothing that a tenant has named
 
 
 @pytest.fixture(scope="module")

@@ -64,6 +64,7 @@ def _read_url() -> str:
     if sys.stdin.isatty():
         return getpass.getpass("URL (not shown): ")
     try:
-        return user_text.decode(sys.stdin.buffer.read(MAX_INPUT_BYTES)).checked(with_comments=True).strip()
+        with open(sys.stdin.fileno(), "rb", closefd=False) as stream:
+            return user_text.decode(stream.read(MAX_INPUT_BYTES)).checked(with_comments=True).strip()
     except user_text.TextError as error:
         raise Failure(f"standard input: {error}") from None

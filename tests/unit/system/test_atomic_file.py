@@ -25,6 +25,7 @@ ALLOWED = {
     ("nova0/cli/servers/directory_copy.py", "download"): "a scratch file",
     ("nova0/cli/servers/directory_copy.py", "upload"): "a scratch file",
     ("nova0/controller/acme/order.py", "obtain"): "a scratch file",
+    ("nova0/controller/compute/usage_history/archive.py", "append"): "records with checksums; a torn one is a gap",
     ("nova0/controller/heat/runner/database.py", "Database.__init__"): "a file in the sandbox's memory",
     ("nova0/controller/heat/runner/main.py", "_load_api"): "a file in the sandbox's memory",
     ("nova0/host/virt/lxc/addressing.py", "_run_dhcp_client"): "a script in a private tmpfs",

@@ -16,8 +16,8 @@ from nova0.controller.formats import validation as v
 
 MAX_URL_LENGTH = 2048
 _NEW = {
-    "url": {},  # The handler checks it, because the errors of a schema quote the value.
-    "name": {"type": "string", "maxLength": 64, "pattern": "^[A-Za-z0-9][A-Za-z0-9._-]*$"},
+    "url": {"type": "string", "maxLength": 1 << 20},  # The handler has the real limit: a schema's error quotes the URL.
+    "name": {"type": "string", "maxLength": 64, "pattern": "[A-Za-z0-9][A-Za-z0-9._-]*"},
     "heartbeat_s": {"type": "integer", "minimum": 10, "maximum": 86_400},
 }
 _MUTE = {"mute_s": {"type": "integer", "minimum": 0, "maximum": 366 * 86_400}}
@@ -42,8 +42,8 @@ def index(request: Request) -> dict[str, Any]:
 def add(request: Request) -> dict[str, Any]:
     """Add a webhook or an Apprise URL. With `heartbeat_s`, the URL is requested at that interval instead."""
     values = request.body["alert_destination"]
-    if not isinstance(values["url"], str) or len(values["url"]) > MAX_URL_LENGTH:
-        raise BadRequest(f"url: it must be a string of at most {MAX_URL_LENGTH} characters.")
+    if len(values["url"]) > MAX_URL_LENGTH:
+        raise BadRequest(f"url: it can have at most {MAX_URL_LENGTH} characters.")
     return {"alert_destination": _view(service.add(request, **values), {})}
 
 
