@@ -22,7 +22,7 @@ def server(guests: Guests, uuid: str, disk: str, bitmaps: Bitmaps, hold: bool, c
     """Implement ComputeAPI.begin_capture. Any other operation on the server interrupts the copy."""
     if guests.locks.held(uuid) or uuid in guests.incoming or uuid in guests.outgoing:
         raise CaptureInterrupted("another operation on the server is in progress")
-    with guests.locks.hold_for_check(uuid), ExitStack() as quiesced:
+    with guests.locks.hold_for_check(uuid), ExitStack() as prepared, ExitStack() as quiesced:
         record = guests.record(uuid, 0)
         instance, driver = record.instance, guests.driver.for_server(record.instance)
         if Operation.BACKUP not in (declared := capabilities.of(type(driver))).operations:
@@ -49,6 +49,8 @@ def server(guests: Guests, uuid: str, disk: str, bitmaps: Bitmaps, hold: bool, c
             if guests.locks.is_contended(uuid):
                 raise CaptureInterrupted("another operation on the server has started")
 
+        if targets:
+            prepared.enter_context(driver.prepare_copy(instance, list(targets), check))
         quiesce(guests, instance, hold, quiesced)
         if not targets:
             started()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import shutil
 from contextlib import ExitStack
+from functools import partial
 
 import gevent
 
@@ -36,7 +37,7 @@ def names(guests: Guests, uuid: str, generation: int) -> list[str]:
 
 
 def create(guests: Guests, uuid: str, generation: int, disk: str, snapshot: str, hold: bool) -> FirmwareState:
-    with guests.work_on(uuid, generation), file_errors(guests, uuid), ExitStack() as quiesced:
+    with guests.work_on(uuid, generation), file_errors(guests, uuid), ExitStack() as prepared, ExitStack() as quiesced:
         record = _current(guests, uuid, generation, disk)
         instance, snapshots, firmware = record.instance, guests.snapshots(record.instance), FirmwareState()
         files = instance.local_disks(disk)
@@ -47,6 +48,9 @@ def create(guests: Guests, uuid: str, generation: int, disk: str, snapshot: str,
         guests.records.keep(record)
         for name in disks:  # An interrupted attempt belongs to another instant.
             snapshots.delete(name)
+        if disks:
+            check = partial(guests.check, uuid, generation)
+            prepared.enter_context(guests.driver.prepare_copy(instance, list(disks.values()), check))
         quiesce(guests, instance, hold, quiesced)
         if disks:
             snapshots.create(disks)

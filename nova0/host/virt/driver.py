@@ -10,6 +10,7 @@ from __future__ import annotations
 import secrets
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, ClassVar
@@ -259,6 +260,15 @@ class Driver(ABC):
         """Write its root disk as it is at this moment into `target`, an empty file of `owner`. `check` is called now
         and then; what it raises ends the copy."""
         raise NotSupported(f"{self.host}: the {self.name} driver cannot copy a server's disk")
+
+    def prepare_copy(
+        self, instance: Instance, disks: list[Path], check: Callable[[], None]
+    ) -> AbstractContextManager[None]:
+        """Return a context that surrounds the pause of a guest and its `capture_disks` or `DiskSnapshots.create`.
+
+        A driver can copy data when the context is entered, while the guest still runs. An error of `check` stops that.
+        """
+        return nullcontext()
 
     def capture_disks(
         self,

@@ -23,8 +23,6 @@ from nova0.system.threads import offload
 PRIVATE_MOUNTS = ("unshare", "--mount", "--propagation", "slave", "sh")
 TIMEOUT_S = 3600.0
 _DECOMPRESS = {"tar": (), "gzip": ("--gzip",), "xz": ("--xz",)}
-# mount finds the container's loop device, so this flushes the file system that the container uses.
-_FLUSH = 'mount -t ext4 -o loop,nodev,nosuid,noinit_itable "$0" "$1" && sync --file-system "$1"'
 
 
 def unpack(archive: Path, disk: Path, size_gb: int, owner: int) -> None:
@@ -54,12 +52,10 @@ def read(disk: Path, owner: int, path: str) -> str:
     return _confined(disk, owner, os.devnull, "/dev/stdout", "--read", path)
 
 
-def clone(disk: Path, target: Path, *, is_mounted: bool = False) -> None:
-    """Copy a disk atomically. The copies share their blocks if the host's file system supports that."""
+def clone(disk: Path, target: Path) -> None:
+    """Copy an unmounted disk atomically. The copies share their blocks if the host's file system supports that."""
     part = target.with_suffix(".part.img")
     try:
-        if is_mounted:
-            machine.run(*PRIVATE_MOUNTS, "-c", _FLUSH, disk, LXC_PATH, timeout_s=TIMEOUT_S)
         machine.run("cp", "--reflink=auto", disk, part, timeout_s=TIMEOUT_S)
         offload(atomic_file.move, part, target)
     finally:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 import os
 import re
 import shutil
@@ -10,7 +11,7 @@ import socket
 import tempfile
 import time
 from collections.abc import Callable, Iterable
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from functools import partial
 from itertools import count
 from pathlib import Path
@@ -22,7 +23,7 @@ from nova0.disk_image import layout
 from nova0.drivers.findings import Look
 from nova0.host.shares import sources, usb
 from nova0.host.virt.driver import GuestDisks, disk_name
-from nova0.host.virt.lxc import application, config, counters, helper
+from nova0.host.virt.lxc import application, config, counters, disk_copies, helper
 from nova0.host.virt.lxc import disks as files
 from nova0.host.virt.lxc.control import ContainerControl
 from nova0.host.virt.lxc.sessions import ContainerConsoles
@@ -35,7 +36,7 @@ from nova0.objects import oci
 from nova0.objects.backup import Bitmaps
 from nova0.objects.capabilities import CONTAINER, MOUNT, VETH, Capabilities, Operation
 from nova0.objects.diagnostics import GuestCounters
-from nova0.objects.errors import DriverError, ImageUnusable
+from nova0.objects.errors import DriverError, ImageUnusable, NoSpace
 from nova0.objects.host import HostState
 from nova0.objects.instance import Instance
 from nova0.objects.network.topology import Port
@@ -44,6 +45,7 @@ from nova0.system import atomic_file
 from nova0.system.packages import install_hint
 from nova0.system.threads import offload
 
+LOG = logging.getLogger(__name__)
 _HERE = Path(__file__).parent
 STOP_TIMEOUT_S = 9.0  # An application is killed by the second shutdown request, which follows after 10 s.
 
@@ -89,6 +91,7 @@ class LxcDriver(ContainerControl):
         super().__init__(host, cluster_id, state_dir, **addresses)
         self._flat_images = application.FlatImages(self.directory / "_images")
         self._stop_requests: dict[str, float] = {}
+        self._copies = disk_copies.DiskCopies(self)
 
     def check(self) -> None:
         super().check()
@@ -119,6 +122,11 @@ class LxcDriver(ContainerControl):
         with self.step("reading the version of LXC"):
             found = re.match(r"\d+(\.\d+)*", machine.run("lxc-start", "--version"))
         self._version = found[0] if found else "0"
+        for guest in self._guests.values():
+            with suppress(OSError):
+                disk_copies.remove_scratch_files(guest)
+        if not disk_copies.can_trace():
+            notes.append("the kernel has no tracefs, so a backup or snapshot pauses a container for its whole copy")
         return notes
 
     def host_state(self) -> HostState:
@@ -188,6 +196,27 @@ class LxcDriver(ContainerControl):
     def copy_disk(self, guest: Guest, disk: Path, target: Path) -> None:
         files.pack(disk, target, self.first_id_of(guest))
 
+    def prepare_copy(
+        self, instance: Instance, disks: list[Path], check: Callable[[], None]
+    ) -> AbstractContextManager[None]:
+        guest, [disk] = self.guest(instance.uuid), disks
+        return self._copies.prepared(guest, guest.disk(disk.name), check)
+
+    def export_disk(self, instance: Instance, disk: Path, target: Path, check: Callable[[], None]) -> None:
+        """Archive a copy of a running container's disk. Without space for both, archive the disk during a pause."""
+        guest = self.guest(instance.uuid)
+        if guest.monitor and not guest.is_paused:
+            with (
+                suppress(NoSpace),
+                self.step(f"copying the disk of guest {guest.uuid}"),
+                self._copies.copy(guest, guest.disk(disk.name), check) as copy,
+            ):
+                if shutil.disk_usage(target.parent).free > copy.stat().st_blocks * 512 + disk_copies.MIN_FREE_BYTES:
+                    self.copy_with_checks(guest, copy, target, check)
+                    return
+            LOG.warning("guest %s is paused while it is archived, because the host has no space for a copy", guest.uuid)
+        super().export_disk(instance, disk, target, check)
+
     def capture_disks(
         self,
         instance: Instance,
@@ -196,21 +225,18 @@ class LxcDriver(ContainerControl):
         started: Callable[[], None],
         check: Callable[[], None],
     ) -> bool:
-        """Archive a copy of the disk, so that the container is paused only while that copy is made."""
+        """Archive a copy of the disk, so that the container runs while tar reads the files."""
         guest, [(disk, target)] = self.guest(instance.uuid), targets.items()
-        copy = guest.directory / "backup.img"
-        with self.step(f"backing up guest {guest.uuid}"):
-            try:
-                with self.paused_for_copy(guest):
-                    files.clone(guest.disk(disk.name), copy, is_mounted=bool(guest.monitor))
-                started()
-                self.copy_with_checks(guest, copy, target, check)
-            finally:
-                offload(copy.unlink, missing_ok=True)
+        with (
+            self.step(f"backing up guest {guest.uuid}"),
+            self._copies.copy(guest, guest.disk(disk.name), check) as copy,
+        ):
+            started()
+            self.copy_with_checks(guest, copy, target, check)
         return False
 
     def snapshots(self, instance: Instance, directories: list[Path]) -> ContainerSnapshots:
-        return ContainerSnapshots(instance, directories, self)
+        return ContainerSnapshots(instance, directories, self, self._copies)
 
     def volumes(self) -> ContainerVolumes:
         return ContainerVolumes(self)

@@ -7,16 +7,20 @@ from pathlib import Path
 
 from nova0.host.virt.lxc import disks as files
 from nova0.host.virt.lxc.control import ContainerControl
+from nova0.host.virt.lxc.disk_copies import DiskCopies
 from nova0.host.virt.snapshots import CopiedSnapshots
 from nova0.host.virt.supervised.driver import GIB
 from nova0.objects.instance import Instance
+from nova0.system import atomic_file
 from nova0.system.threads import offload
 
 
 class ContainerSnapshots(CopiedSnapshots):
-    def __init__(self, instance: Instance, directories: list[Path], driver: ContainerControl) -> None:
+    def __init__(
+        self, instance: Instance, directories: list[Path], driver: ContainerControl, copies: DiskCopies
+    ) -> None:
         super().__init__(instance, directories)
-        self._driver, self._directory = driver, driver.directory / instance.uuid
+        self._driver, self._directory, self._copies = driver, driver.directory / instance.uuid, copies
 
     def _copy(self, name: str) -> Path:
         return self._directory / f"{name}.snapshot.img"
@@ -25,10 +29,12 @@ class ContainerSnapshots(CopiedSnapshots):
         return super().names() | {path.name.partition(".")[0] for path in self._directory.glob("*.snapshot.img")}
 
     def create(self, disks: dict[str, Path]) -> None:
-        guest = self._driver.guest(self.instance.uuid)
-        with self._driver.step(f"taking a snapshot of guest {guest.uuid}"), self._driver.paused_for_copy(guest):
-            for name, disk in disks.items():
-                files.clone(guest.disk(disk.name), self._copy(name), is_mounted=bool(guest.monitor))
+        guest, [(name, disk)] = self._driver.guest(self.instance.uuid), disks.items()
+        with (
+            self._driver.step(f"taking a snapshot of guest {guest.uuid}"),
+            self._copies.copy(guest, guest.disk(disk.name), lambda: None) as copy,
+        ):
+            offload(atomic_file.move, copy, self._copy(name))
 
     def restore(self, name: str, disk: Path, size_gb: int) -> None:
         guest, copy = self._driver.guest(self.instance.uuid), self._copy(name)

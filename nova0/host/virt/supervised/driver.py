@@ -65,6 +65,7 @@ class Guest:
     off: Event = field(default_factory=Event)
     is_killed: bool = False
     reason: str = ""
+    is_being_copied: bool = False  # A pause then belongs to a backup or a snapshot, and ends if the agent restarts.
 
     @property
     def is_paused(self) -> bool:
@@ -147,6 +148,8 @@ class SupervisedDriver(Driver):
             if definition.command:
                 with suppress(DriverError):
                     self.abort_export(guest.uuid)
+                    if guest.is_paused and tail(guest.directory / PAUSED, 16) == COPYING.encode():
+                        self.unpause(guest.uuid)
         return []
 
     def close(self) -> None:
@@ -279,7 +282,7 @@ class SupervisedDriver(Driver):
                 raise DriverError("the guest is not running: start it first")
             if not guest.is_paused:
                 # The marker exists whenever the guest may be paused, so that `unpause` works after any failure.
-                atomic_file.write(guest.directory / PAUSED, b"", sync=False)
+                atomic_file.write(guest.directory / PAUSED, COPYING if guest.is_being_copied else "", sync=False)
                 try:
                     self.set_paused(guest, True)
                 except DriverError:
