@@ -10,6 +10,7 @@ from msgspec import Meta
 from nova0.objects.fields import Count, Free, Ipv4, Name, Remote, Size, Uuid, Word
 from nova0.objects.instance import Instance
 from nova0.objects.recovery import Kind
+from nova0.objects.schedule import TIME_PATTERN
 from nova0.objects.server_spec import ServerSpec
 from nova0.objects.volume import DeviceName, Volume, VolumeLabel
 
@@ -122,6 +123,18 @@ class SavedExposedPort(msgspec.Struct, frozen=True, kw_only=True):
     host_port: Count
 
 
+class SavedPlan(msgspec.Struct, frozen=True, kw_only=True):
+    """A backup plan that is deleted with its server or volume."""
+
+    id: Uuid
+    user_id: Name
+    period: Literal["daily", "weekly"]
+    rotation: Annotated[int, Meta(ge=1, le=1000)]
+    makes: Literal["snapshot", "backup"]
+    time_of_day: Annotated[str, Meta(pattern=TIME_PATTERN, max_length=5)] | None
+    time_zone: Name
+
+
 class Relations(msgspec.Struct, frozen=True, kw_only=True):
     """Lists the resources and memberships that a deletion takes from a server."""
 
@@ -131,6 +144,8 @@ class Relations(msgspec.Struct, frozen=True, kw_only=True):
     forwardings: list[SavedForwarding] = []
     exposed_ports: list[SavedExposedPort] = []
     server_group: Uuid | None = None
+    plans: list[SavedPlan] = []
+    plan_tags: list[Free] = []  # Backup plans cover the server through these tags.
 
 
 class SavedServer(msgspec.Struct, frozen=True, kw_only=True):
@@ -158,6 +173,7 @@ class SavedVolume(msgspec.Struct, frozen=True, kw_only=True):
     image_properties: dict[Free, Free] = {}
     read_only: bool | None = None
     wrapped_key: Free | None = None  # It is encrypted with the cloud's key-encryption key.
+    plans: list[SavedPlan] = []
 
 
 class OperationStatus(msgspec.Struct, frozen=True, kw_only=True):

@@ -106,11 +106,14 @@ def crash_everywhere(world, option, name, way, fails_at=None):
 def test_every_operation_has_a_case():
     """`extend_volume` follows a volume's operation, and is crashed with it in test_online_extend.py.
     `recover` and `restore_backup` have no API request, and are crashed in test_disk_restore.py and test_replace.py.
+    `save_volumes` and `restore_plan_backup` need a backup plan, and are crashed in test_backup_plans.py.
     The operations on cells need several clouds, and are crashed in api/test_cell_crashes.py."""
     assert {
         "extend_volume",
         "recover",
         "restore_backup",
+        "save_volumes",
+        "restore_plan_backup",
         "cell_boot",
         "cell_move",
         *(case.kind for case in CASES.values()),

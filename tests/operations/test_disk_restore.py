@@ -75,6 +75,27 @@ def test_a_deleted_server_returns_with_its_identity_and_only_its_lost_volume(wor
     assert world.volume(lost)["metadata"]["k"] == "v" and world.show(bystander) == other
 
 
+def test_a_restored_server_and_its_volume_get_their_plans_back(world, repository):
+    def plans():
+        return [one | {"last_runs": []} for one in world.request("GET", path).json()["backup_plans"]]
+
+    server, volume, path = world.boot(tags=["prod"]), world.new_volume(), "/nova0/v1/backup-plans"
+    attach(world, server, volume, delete_on_termination=True)
+    for target in ({"volume_id": volume}, {"server_id": server, "time": "03:00"}, {"tag": "prod"}):
+        assert world.request("POST", path, {"backup_plan": {"period": "weekly", "rotation": 3} | target}).ok
+    *own, tagged = plans()
+    back_up(world, repository)
+    world.do(server, "forceDelete")
+    assert world.request("DELETE", f"{path}/{tagged['id']}").ok
+    world.conductor.run_backup_plans()
+    assert plans() == []
+    world.history.clear()
+    run = restoring.DiskRestore(client(world), repository, world.controller_dir, Progress(quiet=True))
+    run.one(None, "server", server)
+    assert plans() == own and "nova0 backup-plan add --tag prod" in " ".join(run.results[-1]["notes"])
+    assert all(world.request("DELETE", f"{path}/{one['id']}").ok for one in own)
+
+
 def test_a_stopped_server_with_a_root_volume_returns_stopped_and_gets_a_free_address(world, repository):
     server = backed(world)
     addresses = world.do(server, "os-stop")["addresses"]

@@ -188,6 +188,30 @@ def test_snapshots_with_a_volume_survive_a_rebuild_a_move_a_resize_and_a_replace
 
 
 @pytest.mark.full
+@pytest.mark.parametrize("image", ["tiny", "tiny-container"])
+def test_a_plan_saves_a_server_with_its_volume_and_one_restore_returns_both(lab, image):
+    def write(text):
+        lab.shell("one", f"echo {text} >/root/data; echo {text} | dd of={disk} conv=fsync; sync")
+
+    def backups():
+        return json.loads(lab.do("backup-plan", "restore", "one", "--list", "--json"))
+
+    disk = "/dev/vdb" if image == "tiny" else "/mnt/vdb/file"
+    lab.do("volume", "create", f"of-{image}", 1)
+    lab.launch(image, "one", "--flavor", "small", "--volume", f"of-{image}")
+    write("saved")
+    lab.do("backup-plan", "add", "one")
+    [backup] = wait_until(backups, timeout_s=300, interval_s=3)
+    assert len(backup["volumes"]) == 1
+    wait_until(lambda: not any(one["running"] for one in json.loads(lab.do("backup-plan", "--json"))), timeout_s=60)
+    write("later")
+    assert "with 1 volume" in lab.do("backup-plan", "restore", "one", "--yes")
+    assert lab.shell("one", f"cat /root/data; head -n 1 {disk}").split() == ["saved", "saved"]
+    lab.do("rm", "one")
+    lab.do("volume", "rm", f"of-{image}", "--yes")
+
+
+@pytest.mark.full
 def test_a_volume_passes_between_containers_and_machines(lab, tmp_path):
     lab.launch(lab.app, "app", "--host", "lab1")
     lab.launch("tiny-container", "box", "--host", "lab2")

@@ -12,6 +12,7 @@ from nova0.controller.health.issues import Issue
 from nova0.controller.services import Services
 from nova0.controller.volume.tables import VolumeRow
 from nova0.metrics import Family, Sample, gauge
+from nova0.objects import schedule
 from nova0.system import clock
 
 OVERDUE_AFTER_S = 6 * 3600.0
@@ -40,14 +41,26 @@ def families(services: Services) -> list[Family]:
 def _issues(plan: BackupPlanRow) -> Iterator[Issue]:
     place, is_settled = f"backup plan {plan.id[:8]}", clock.uptime_s() > CATCH_UP_S
     stuck = "see whether it is busy with `nova0 ps --all` and `nova0 operation list`"
-    if is_settled and not (plan.runs or plan.tag) and now() - plan.created_at > OVERDUE_AFTER_S:
+    limit_s = backup_plans.PERIOD_S[plan.period] + OVERDUE_AFTER_S
+    # After a change of the time of day, two runs can be almost two periods apart.
+    awaits_time = bool(plan.time_of_day) and now() - plan.scheduled_at <= limit_s
+    first_due_at = plan.scheduled_at if plan.time_of_day else plan.created_at
+    try:
+        schedule.zone(plan.time_zone)
+    except ValueError:
+        remedy = "install the package tzdata on the controller"
+        yield Issue(place, f"its time zone {plan.time_zone} is unknown, so it uses UTC", remedy, plan.server_id or "")
+    is_late = now() - first_due_at > OVERDUE_AFTER_S and (plan.pending or not awaits_time)
+    if is_settled and is_late and not (plan.runs or plan.tag):
         yield Issue(place, "the first backup is overdue", stuck, plan.server_id or "")
     for id, run in plan.runs.items():
         kind, server = ("volume", "") if "volume_id" in run else ("server", id)
         if error := backup_plans.outcome(run)["failure"]:
             remedy = "fix the cause, and the plan tries again within an hour; `nova0 backup-plan list` shows it"
+            if backup_plans.has_only_image(run):
+                remedy = f"fix the cause, and run `nova0 backup-plan run {plan.id[:8]}`"
             yield Issue(place, f"the backup of {kind} {id} ({_name(kind, id)}) failed: {error}", remedy, server)
-        elif is_settled and steady_now() - run["at"] > backup_plans.PERIOD_S[plan.period] + OVERDUE_AFTER_S:
+        elif is_settled and steady_now() - run["at"] > limit_s and (id in plan.pending or not awaits_time):
             yield Issue(place, f"the backup of {kind} {id} ({_name(kind, id)}) is overdue", stuck, server)
 
 

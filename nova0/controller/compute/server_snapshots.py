@@ -128,14 +128,14 @@ def create(server: InstanceRow, context: RequestContext, name: str, with_volumes
     return row
 
 
-def exclusive_volume(uuid: str, volume_id: str) -> VolumeRow:
+def exclusive_volume(uuid: str, volume_id: str, *more_statuses: str) -> VolumeRow:
     """Return a volume that this server alone writes to, and that no operation is changing."""
     volume, users = VolumeRow.one("id", volume_id), {one.server_id for one in attachments.of_volume(volume_id)}
     if volume is None or users != {uuid}:
         why = "is attached to other servers too" if uuid in users else "is no longer attached to the server"
         raise Conflict(f"Volume {volume_id} {why}. Change that, or leave the volumes out.")
     work.refuse_if_lun(volume, "snapshots", "Leave the volumes out.")
-    work.require(volume, "be saved or restored with its server", "in-use", "error")
+    work.require(volume, "be saved or restored with its server", "in-use", "error", *more_statuses)
     work.refuse_while_copied(volume)
     work.refuse_if_read_only(volume)
     return volume

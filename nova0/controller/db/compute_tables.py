@@ -268,6 +268,10 @@ class BackupPlanRow(Table):
     created_at = FloatField(default=now)
     volume_id = CharField(null=True)
     makes = CharField(default="snapshot")  # or backup: of volumes
+    time_of_day = CharField(null=True)  # This is HH:MM. Without it, the period counts from each target's last run.
+    time_zone = CharField(default="UTC")
+    scheduled_at = FloatField(default=now)  # The plan was last due by its time of day, or got that time.
+    pending = JsonField(default=list)  # These servers and volumes are due, and their runs have not begun.
 
     publishes = (Publication("backup_plans"),)
 

@@ -151,7 +151,7 @@ DHCP_OPTIONS = Kind("dopt", "dhcp-options", "InvalidDhcpOptionID.NotFound", lamb
 GROUP = _owned("sg", "security-group", "InvalidGroup.NotFound", SecurityGroupRow)
 RULE = _owned("sgr", "security-group-rule", "InvalidSecurityGroupRuleId.NotFound", SecurityGroupRuleRow)
 VOLUME = _owned("vol", "volume", "InvalidVolume.NotFound", VolumeRow, "status != ?", RETAINED)
-SNAPSHOT = _owned("snap", "snapshot", "InvalidSnapshot.NotFound", VolumeSnapshotRow)
+SNAPSHOT = _owned("snap", "snapshot", "InvalidSnapshot.NotFound", VolumeSnapshotRow, "NOT is_managed")
 ADDRESS = _owned(
     "eipalloc", "elastic-ip", "InvalidAllocationID.NotFound", FloatingIpRow, "description != ?", floating.AUTOMATIC
 )

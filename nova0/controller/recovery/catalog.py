@@ -99,4 +99,5 @@ def _volume(id: str) -> SavedVolume | None:
         image_properties=row.image_properties,
         read_only=row.read_only,
         wrapped_key=keys.wrapped(row.key_id) if row.key_id else None,
+        plans=relations.plans_of("volume_id", id),
     )

@@ -5,13 +5,13 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from typing import TypeVar
+from typing import Literal, TypeVar
 
 import msgspec
 from msgspec.structs import asdict
 
 from nova0.controller.compute import server_groups
-from nova0.controller.db.compute_tables import HostRow, InstanceRow, ServerGroupRow
+from nova0.controller.db.compute_tables import BackupPlanRow, HostRow, InstanceRow, ServerGroupRow
 from nova0.controller.db.network_tables import (
     AddressGroupRow,
     NetworkRow,
@@ -30,6 +30,7 @@ from nova0.objects.backup import (
     SavedFloatingIp,
     SavedForwarding,
     SavedGroup,
+    SavedPlan,
     SavedRule,
     SavedServer,
 )
@@ -54,7 +55,25 @@ def describe(server: InstanceRow) -> Relations:
         forwardings=_saved(SavedForwarding, forwardings),
         exposed_ports=_saved(SavedExposedPort, exposure.ExposedPortRow.where("server_id = ?", server.uuid)),
         server_group=server_groups.of_server(server.uuid),
+        plans=plans_of("server_id", server.uuid),
+        plan_tags=sorted(_plan_tags(server.project_id).intersection(server.tags)),
     )
+
+
+def plans_of(column: Literal["server_id", "volume_id"], id: str) -> list[SavedPlan]:
+    """Return the backup plans of one server or volume."""
+    return _saved(SavedPlan, BackupPlanRow.where(f"{column} = ? ORDER BY created_at", id))
+
+
+def restore_plans(plans: list[SavedPlan], project_id: str, **target: str) -> None:
+    """Create the plans that are missing. A plan keeps its ID, so that its rotation includes its earlier backups."""
+    for plan in plans:
+        if BackupPlanRow.one("id", plan.id) is None:
+            BackupPlanRow.create(project_id=project_id, **asdict(plan), **target)
+
+
+def _plan_tags(project_id: str) -> set[str]:
+    return {str(plan.tag) for plan in BackupPlanRow.where("project_id = ? AND tag IS NOT NULL", project_id)}
 
 
 def _saved(kind: type[T], rows: Iterable[object]) -> list[T]:
@@ -122,6 +141,11 @@ def restore_access(server: InstanceRow, saved: SavedServer) -> list[str]:
         elif server.uuid not in group.members:
             group.members = [*group.members, server.uuid]
             group.save()
+    restore_plans(relations.plans, server.project_id, server_id=server.uuid)
+    for tag in sorted(set(relations.plan_tags) - _plan_tags(server.project_id)):
+        notes.append(
+            f"the backup plan for its tag {tag} was deleted: run `nova0 backup-plan add --tag {shlex.quote(tag)}`"
+        )
     return notes
 
 

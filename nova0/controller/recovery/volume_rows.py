@@ -9,7 +9,7 @@ from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.identity_tables import ProjectRow
 from nova0.controller.errors import Conflict
 from nova0.controller.hosts import deferred_calls, zones
-from nova0.controller.recovery import adoption
+from nova0.controller.recovery import adoption, relations
 from nova0.controller.recovery.inventory import Inventory
 from nova0.controller.volume import attachments, types, usage, volumes, work
 from nova0.controller.volume.servers import exports
@@ -63,6 +63,7 @@ def create(saved: SavedVolume) -> VolumeRow:
         image_properties=saved.image_properties,
         key_id=VolumeKeyRow.create(wrapped=saved.wrapped_key).id if encrypted else None,
     )
+    relations.restore_plans(saved.plans, row.project_id, volume_id=row.id)
     return row
 
 

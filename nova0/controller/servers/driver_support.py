@@ -26,6 +26,7 @@ _BY_KIND = {
     "rebuild": Operation.REBUILD,
     "rescue": Operation.RESCUE,
     "resize": Operation.RESIZE,
+    "restore_plan_backup": Operation.REBUILD,
     "shelve": Operation.SHELVE,
     "snapshot": Operation.SNAPSHOT,
     "suspend": Operation.SUSPEND,

@@ -26,15 +26,15 @@ UNBUILT = {"groups": 10}  # clients read and set them; none can be made
 _USED = """
     SELECT 'volumes', type_id, count(*), sum(size_gb) FROM volume WHERE project_id = ? GROUP BY type_id
     UNION ALL SELECT 'snapshots', v.type_id, count(*), sum(s.size_gb) FROM volume_snapshot AS s
-        JOIN volume AS v ON v.id = s.volume_id WHERE s.project_id = ? GROUP BY v.type_id
+        JOIN volume AS v ON v.id = s.volume_id WHERE s.project_id = ? AND NOT s.is_managed GROUP BY v.type_id
 """
 _RETYPED = """
     SELECT t.type_id, v.size_gb, count(s.id), coalesce(sum(s.size_gb), 0) FROM volume AS v
         JOIN volume AS t ON t.project_id = ? AND t.migration_status = 'target:' || v.id AND t.type_id <> v.type_id
-        LEFT JOIN volume_snapshot AS s ON s.volume_id = v.id
+        LEFT JOIN volume_snapshot AS s ON s.volume_id = v.id AND NOT s.is_managed
         WHERE v.project_id = ? AND v.migration_status = 'migrating' GROUP BY v.id, t.type_id, v.size_gb
 """  # one that migrates for a retype counts for both types meanwhile
-_BACKUPS = "SELECT count(*), coalesce(sum(size_gb), 0) FROM volume_backup WHERE project_id = ?"
+_BACKUPS = "SELECT count(*), coalesce(sum(size_gb), 0) FROM volume_backup WHERE project_id = ? AND NOT is_managed"
 
 
 class OverQuota(ApiError):

@@ -21,6 +21,11 @@ def of_volume(volume_id: str) -> list[VolumeSnapshotRow]:
     return VolumeSnapshotRow.where("volume_id = ? ORDER BY created_at, id", volume_id)
 
 
+def unmanaged(volume_id: str) -> list[VolumeSnapshotRow]:
+    """Return a volume's snapshots, oldest first, without those that belong to the image of a server's backup."""
+    return [one for one in of_volume(volume_id) if not one.is_managed]
+
+
 def create(
     volume: VolumeRow,
     context: RequestContext,

@@ -85,9 +85,12 @@ SPEC = ServiceSpec(
             "volume_snapshot",
             "volume.service.snapshots:force_delete",
             quota="snapshots",
+            blocks="NOT is_managed",
             deleting="status = 'deleting'",
         ),
-        Owned("backups", "volume_backup", "volume.service.backups:force_delete", quota="backups"),
+        Owned(
+            "backups", "volume_backup", "volume.service.backups:force_delete", quota="backups", blocks="NOT is_managed"
+        ),
     ),
     dependents=(
         Dependent("volume_default_type"),

@@ -83,6 +83,9 @@ class VolumeSnapshotRow(Table):
     created_at = FloatField(default=now)
     updated_at = FloatField(null=True)
     plan_id = CharField(null=True)  # the backup plan that made it, and deletes it
+    server_id = CharField(null=True)  # See `backups/sets.py` for this column and the next two.
+    set_id = CharField(null=True)
+    is_managed = BooleanField(default=False)
 
     publishes = (Publication("volumes", id="volume_id"),)
 
@@ -116,6 +119,9 @@ class VolumeBackupRow(Table):
     data_at = FloatField(default=now)  # the moment whose bytes it has
     created_at = FloatField(default=now)
     updated_at = FloatField(null=True)
+    server_id = CharField(null=True)  # See `backups/sets.py` for this column and the next two.
+    set_id = CharField(null=True)
+    is_managed = BooleanField(default=False)
 
     publishes = (Publication("volumes", id="volume_id"),)
 

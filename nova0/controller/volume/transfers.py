@@ -11,6 +11,7 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import now
 from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.volume import attachments, notifications, quotas, types, usage, work
+from nova0.controller.volume import snapshots as volume_snapshots
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 from nova0.controller.volume.type_tables import VolumeTransferRow
 
@@ -61,7 +62,9 @@ def accept(transfer_id: str, key: str, context: RequestContext) -> VolumeTransfe
         usage.close(volume, *snapshots)
     owner = {"project_id": context.project_id, "user_id": context.user_id}
     VolumeRow.change({"id": volume.id}, **owner)
-    VolumeSnapshotRow.change({"volume_id": volume.id}, **owner)
+    VolumeSnapshotRow.change({"volume_id": volume.id, "is_managed": False}, **owner)
+    for one in VolumeSnapshotRow.where("volume_id = ? AND is_managed AND status <> 'deleting'", volume.id):
+        volume_snapshots.delete(one, context, force=True)  # The giver's earlier data is not part of the offer.
     end(row)
     notifications.add("volume.transfer.accept.end", VolumeRow.known("id", volume.id))
     return row
@@ -73,7 +76,7 @@ def end(row: VolumeTransferRow) -> None:
 
 
 def _snapshots(volume: VolumeRow, no_snapshots: bool) -> list[VolumeSnapshotRow]:
-    found = VolumeSnapshotRow.where("volume_id = ?", volume.id)
+    found = volume_snapshots.unmanaged(volume.id)
     if found and no_snapshots:
         raise BadRequest("Invalid volume: a volume cannot be transferred without its snapshots: delete them first.")
     for one in found:

@@ -22,7 +22,7 @@ KINDS = {VolumeRow: "volume", VolumeSnapshotRow: "snapshot", VolumeBackupRow: "b
 _PAST = "SELECT kind, project_id, size_gb, began_at, ended_at FROM volume_usage"
 _PRESENT = """SELECT '{kind}', project_id, size_gb, coalesce((SELECT max(ended_at) FROM volume_usage
     WHERE resource_id = t.id AND ended_at >= t.created_at), created_at), CAST(? AS DOUBLE PRECISION)
-    FROM {table} AS t"""
+    FROM {table} AS t WHERE {counted}"""
 _SUM = """SELECT project_id, kind, sum(size_gb * (CASE WHEN ended_at < ? THEN ended_at ELSE ? END
     - CASE WHEN began_at > ? THEN began_at ELSE ? END)) FROM ({periods}) AS period
     WHERE began_at < ? AND ended_at > ? AND ended_at > began_at {whose} GROUP BY project_id, kind"""
@@ -30,7 +30,7 @@ _SUM = """SELECT project_id, kind, sum(size_gb * (CASE WHEN ended_at < ? THEN en
 
 def close(*rows: Stored) -> None:
     """Before they go, or get another size or project."""
-    for row in rows:
+    for row in (row for row in rows if isinstance(row, VolumeRow) or not row.is_managed):
         ends = [one.ended_at for one in VolumeUsageRow.where("resource_id = ?", row.id)]
         began = max([row.created_at, *ends])
         VolumeUsageRow.create(
@@ -45,7 +45,12 @@ def close(*rows: Stored) -> None:
 
 def gib_hours(start: float, stop: float, project_id: str | None) -> dict[str, Counter[str]]:
     """Project -> kind -> GiB-hours within [start, stop]; None: of all projects."""
-    present = [_PRESENT.format(kind=kind, table=table._meta.table_name) for table, kind in KINDS.items()]
+    present = [
+        _PRESENT.format(
+            kind=kind, table=table._meta.table_name, counted="TRUE" if table is VolumeRow else "NOT is_managed"
+        )
+        for table, kind in KINDS.items()
+    ]
     sql = _SUM.format(periods=" UNION ALL ".join([_PAST, *present]), whose="AND project_id = ?" if project_id else "")
     values = (stop, stop, start, start, *[now()] * len(present), stop, start, *([project_id] if project_id else []))
     found: dict[str, Counter[str]] = defaultdict(Counter)

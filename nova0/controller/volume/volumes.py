@@ -145,11 +145,12 @@ def delete(row: VolumeRow, context: RequestContext, *, cascade: bool = False, fo
     for one in attached:
         if not force or attachments.is_a_guests(one):
             raise BadRequest(f"Invalid volume: Volume {row.id} is attached to {one.server_id}: detach it first.")
-    if kept and not cascade:
-        raise BadRequest(f"Invalid volume: Volume {row.id} has {len(kept)} snapshots: delete them, or use cascade.")
+    own = [one for one in kept if not one.is_managed]
+    if own and not cascade:
+        raise BadRequest(f"Invalid volume: Volume {row.id} has {len(own)} snapshots: delete them, or use cascade.")
     doomed: list[VolumeRow | VolumeSnapshotRow] = [row, *kept]
     if not force:
-        for snapshot in kept:
+        for snapshot in own:
             work.require(snapshot, "be deleted with its volume", "available", "error", "deleting")
         for source in doomed:
             work.refuse_while_copied(source)

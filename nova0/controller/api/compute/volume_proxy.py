@@ -139,6 +139,8 @@ def _page(request: Request, table: Any) -> list[Any]:
     if offset is None:
         raise BadRequest("offset must be 0 or more.")
     own = table.select().where(table.project_id == request.context.project_id)
+    if table is VolumeSnapshotRow:
+        own = own.where(~table.is_managed)
     limit = paging.limit_of(request.query) or paging.MAX_LIMIT
     return list(own.order_by(table.created_at.desc(), table.id).limit(limit).offset(min(offset, paging.EVERYTHING)))
 

@@ -147,6 +147,8 @@ def _found(request: Request, table: Any, columns: set[str]) -> list[Any]:
         selected = selected.where(table.project_id == context.project_id)
     elif project_id := request.query.get("project_id"):
         selected = selected.where(table.project_id == project_id)
+    if table is VolumeSnapshotRow and not ("consumes_quota" in request.query and request.at_least("3.65")):
+        selected = selected.where(~table.is_managed)
     given = [key for key in request.query if key not in (*_CONTROLS, "project_id")]
     tests = [found for key in given if (found := _filter(request, table, key))]
     rows = table.rows_of(selected, tuple(sorted({"id", *columns, *(column for column, _ in tests)})))
@@ -167,7 +169,7 @@ def _filter(request: Request, table: Any, key: str) -> tuple[str, Test] | None:
         return key, lambda value: value == wanted
     if key == "consumes_quota" and request.at_least("3.65"):
         consumes = values.flag(request, key)
-        return "id", lambda _: consumes
+        return ("id", lambda _: consumes) if of_volumes else ("is_managed", lambda is_managed: is_managed != consumes)
     if key == "migration_status" and of_volumes and request.context.is_admin:
         return key, lambda status: status == text
     if key in _NOBODY_HAS:

@@ -128,7 +128,7 @@ def snapshot(request: Request, row: VolumeSnapshotRow, *, whole: bool = True) ->
         if request.at_least("3.41"):
             shown["user_id"] = row.user_id
         if request.at_least("3.65"):
-            shown["consumes_quota"] = True
+            shown["consumes_quota"] = not row.is_managed
     return shown
 
 

@@ -46,6 +46,7 @@ class SnapshotState(StagedState):
     quiesces: bool = False
     frozen: bool | None = None  # Whether the guest could be frozen. None: it was not tried yet.
     backup_type: str = ""  # Only for a backup.
+    rotated_types: tuple[str, ...] = ()  # These types count too, because a plan's type changes with its period.
     rotation: int | float | str | None = None  # The number of backups to keep. Earlier versions stored it unparsed.
 
 

@@ -57,7 +57,8 @@ def create(
                 "Invalid backup: only the volume's project can create incremental backups. Make a full backup."
             )
         row.parent_id = _parent(row, volume).id
-    quotas.check_backup(row.project_id, row.size_gb)
+    if not row.is_managed:
+        quotas.check_backup(row.project_id, row.size_gb)
     row.key_id = keys.share(volume.key_id)
     row.volume = {name: getattr(volume, name) for name in ("name", "description", "type_id", "properties")}
     row.volume |= {"bootable": source.bootable, "image_properties": source.image_properties}
@@ -71,7 +72,7 @@ def _parent(row: VolumeBackupRow, volume: VolumeRow) -> VolumeBackupRow:
     """The project's latest backup of that volume, of those whose bytes are not younger than the new one's."""
     for one in VolumeBackupRow.where(
         "volume_id = ? AND project_id = ? AND store = ? AND status IN ('available', 'restoring') AND data_at <= ? "
-        "ORDER BY data_at DESC, created_at DESC LIMIT 1",
+        "AND NOT is_managed ORDER BY data_at DESC, created_at DESC LIMIT 1",
         *(volume.id, row.project_id, row.store, row.data_at),
     ):
         if len(chain(one)) >= LONGEST_CHAIN:
@@ -144,6 +145,11 @@ def restore_over(row: VolumeBackupRow, volume: VolumeRow, context: RequestContex
             "new volume."
         )
     _begin(row, volume, context, is_new=False, status_before=volume.status)
+
+
+def restore_with_server(row: VolumeBackupRow, volume: VolumeRow, server_id: str, context: RequestContext) -> None:
+    """Overwrite an attached volume. The caller has stopped its server, and keeps it stopped."""
+    _begin(row, volume, context, is_new=False, status_before=volume.status, server_id=server_id)
 
 
 def _begin(row: VolumeBackupRow, volume: VolumeRow, context: RequestContext, **data: Any) -> None:

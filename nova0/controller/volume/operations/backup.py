@@ -224,6 +224,7 @@ class RestoreBackupState(BackupState, kw_only=True):
     hints: dict[str, Any] = field(default_factory=dict)
     status_before: str | None = None
     may_have_written: bool = False
+    server_id: str = ""  # The volume stays attached to this server, which is being restored too.
 
 
 class RestoreBackup(OfBackup[RestoreBackupState]):
@@ -255,7 +256,8 @@ class RestoreBackup(OfBackup[RestoreBackupState]):
         return self.call_step(lambda: None, VolumeAPI.set_exports, ())
 
     def _refuse_attached(self) -> None:
-        if self.context.store.read(lambda: attachments.of_volume(self.uuid)):
+        attached = self.context.store.read(lambda: attachments.of_volume(self.uuid))
+        if any(one.server_id != self.state.server_id for one in attached):
             raise Failed("The volume was attached during the restore: detach it, and restore again.")
 
     def assemble(self) -> Done:

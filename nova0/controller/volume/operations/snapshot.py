@@ -62,6 +62,6 @@ class DeleteSnapshot(OfSnapshot):
             usage.close(row)
         VolumeSnapshotRow.delete().where(VolumeSnapshotRow.id == self.state.snapshot_id).execute()
         volume = VolumeRow.one("id", self.uuid)
-        if volume and volume.status == volumes.RETAINED and not snapshots.of_volume(volume.id):
+        if volume and volume.status == volumes.RETAINED and not snapshots.unmanaged(volume.id):
             context = RequestContext(request_id=self.row.request_id, user_id=self.row.user_id)
             volumes.delete(volume, context, force=True)

@@ -131,7 +131,7 @@ def leaves_volumes(uuid: str) -> bool:
     return any(
         not one.delete_on_termination
         or VolumeRow.known("id", one.volume_id).status == "detaching"
-        or snapshots.of_volume(one.volume_id)
+        or snapshots.unmanaged(one.volume_id)
         or len(attachments.of_volume(one.volume_id)) > 1
         for one in attachments.of_server(uuid)
     )
@@ -143,7 +143,7 @@ def release_all(uuid: str, context: RequestContext) -> None:
         attachments.remove(one.id)
         volume = VolumeRow.one("id", one.volume_id)
         if volume and one.delete_on_termination:
-            cascade = all(snapshot.status == "deleting" for snapshot in snapshots.of_volume(volume.id))
+            cascade = all(snapshot.status == "deleting" for snapshot in snapshots.unmanaged(volume.id))
             with suppress(BadRequest):
                 volumes.delete(
                     volume, context, cascade=cascade, force=volume.status in BEING_MADE or work.is_migrated(volume)

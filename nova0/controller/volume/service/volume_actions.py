@@ -48,7 +48,7 @@ def extend(caller: Caller, volume_id: str, size_gb: int, *, allow_in_use: bool =
 @transactional
 def revert(caller: Caller, volume_id: str, snapshot_id: str, *, keep_size: bool = False) -> None:
     row = volumes.get(volume_id, caller.context)
-    newest = snapshots.of_volume(row.id)[-1:]
+    newest = snapshots.unmanaged(row.id)[-1:]
     if [one.id for one in newest] != [snapshot_id]:
         raise BadRequest(f"Snapshot {snapshot_id} is not the latest one of volume {row.id}.")
     [snapshot] = newest
@@ -143,7 +143,7 @@ def retype(caller: Caller, volume_id: str, new_type: str, *, may_migrate: bool =
         raise BadRequest("Invalid volume: multiattach can change only while a volume is available: detach it first.")
     if qos.limits_of(wanted.id) != qos.limits_of(row.type_id) and attachments.of_volume(row.id):
         raise BadRequest("Invalid volume: QoS limits can change only while a volume is available: detach it first.")
-    kept = snapshots.of_volume(row.id)
+    kept = snapshots.unmanaged(row.id)
     gigabytes = row.size_gb + sum(one.size_gb for one in kept)
     quotas.check(row.project_id, wanted, volumes=1, snapshots=len(kept), gigabytes=gigabytes, type_only=True)
     try:

@@ -79,7 +79,7 @@ def delete(caller: Caller, volume_id: str, *, cascade: bool = False, force: bool
 def delete_after_snapshots(caller: Caller, volume_id: str) -> None:
     """Delete a volume now if it has no snapshots, and otherwise when the last of them is deleted."""
     row = volumes.get(volume_id, caller.context)
-    if snapshots.of_volume(row.id):
+    if snapshots.unmanaged(row.id):
         volumes.retain(row)
     else:
         volumes.delete(row, caller.context)

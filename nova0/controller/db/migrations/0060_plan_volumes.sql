@@ -1,0 +1,10 @@
+ALTER TABLE "backup_plan" ADD COLUMN "time_of_day" VARCHAR(255);
+ALTER TABLE "backup_plan" ADD COLUMN "time_zone" VARCHAR(255) NOT NULL DEFAULT 'UTC';
+ALTER TABLE "backup_plan" ADD COLUMN "scheduled_at" REAL NOT NULL DEFAULT 0.0;
+ALTER TABLE "backup_plan" ADD COLUMN "pending" TEXT NOT NULL DEFAULT '[]';
+ALTER TABLE "volume_snapshot" ADD COLUMN "server_id" VARCHAR(255);
+ALTER TABLE "volume_snapshot" ADD COLUMN "set_id" VARCHAR(255);
+ALTER TABLE "volume_snapshot" ADD COLUMN "is_managed" BOOLEAN NOT NULL DEFAULT FALSE;
+ALTER TABLE "volume_backup" ADD COLUMN "server_id" VARCHAR(255);
+ALTER TABLE "volume_backup" ADD COLUMN "set_id" VARCHAR(255);
+ALTER TABLE "volume_backup" ADD COLUMN "is_managed" BOOLEAN NOT NULL DEFAULT FALSE;
