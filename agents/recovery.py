@@ -5,9 +5,10 @@ from __future__ import annotations
 from nova0.controller.compute.operations.restore_backup import Backup
 from nova0.controller.conductor.operation import OperationContext
 from nova0.controller.db.sql.connection import DATABASE
-from nova0.controller.recovery import catalog, comparison, restoring
+from nova0.controller.recovery import catalog, comparison, copies, restoring
 from nova0.mesh.surface import SELF, Surface, call
 from nova0.objects.backup import DiskFormat, Item, OperationStatus, SavedServer, SavedVolume
+from nova0.objects.backup_copy import CopyOrder, CopyStatus
 from nova0.objects.devices import FirmwareState
 from nova0.objects.fields import Name, Uuid
 from nova0.objects.recovery import Difference
@@ -52,6 +53,18 @@ class RecoveryAgent(Surface):
     @call(allow=SELF)
     def restore_volume(self, saved: SavedVolume) -> str:
         return restoring.begin_volume(self._context, saved)
+
+    @call(allow=SELF)
+    def check_copy(self, order: CopyOrder) -> None:
+        copies.check(self._context, order)
+
+    @call(allow=SELF)
+    def begin_copy(self, order: CopyOrder) -> tuple[str, list[str]]:
+        return copies.begin(self._context, order)
+
+    @call(allow=SELF)
+    def copy_status(self, id: Uuid) -> CopyStatus:
+        return copies.status(self._context, id)
 
     @call(allow=SELF)
     def operation(self, id: Uuid) -> OperationStatus:

@@ -383,9 +383,11 @@ def _administration(cli: Scenario) -> None:
         backup --all backups --verify --prune 1 --list
         backup list backups
         backup verify backups
+        backup test backups --server web
         backup prune backups --keep 1
         export web --format raw
         restore backups --disks
+        restore backups --server web --as web-restored
         store copy state/store.sqlite copy.sqlite
         store accept
         store files

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import os
-import shutil
+import shlex
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from nova0.cli import terminal
-from nova0.cli.backups import disk_files
+from nova0.cli.backups import copies, disk_files, staging_area
 from nova0.cli.backups.client import Client, find, title
 from nova0.cli.backups.repository import Blob, Manifest, Repository
 from nova0.cli.failure import Failure
@@ -23,7 +23,6 @@ from nova0.controller.recovery import archive
 from nova0.deprecation import warn_user
 from nova0.mesh.errors import MeshError
 from nova0.objects.backup import ROOT_DEVICE, Item, OperationStatus, SavedServer
-from nova0.system import atomic_file
 
 POLL_INTERVAL_S = 0.2
 
@@ -73,8 +72,18 @@ def name_conflict(item: Item, name: str, current: Sequence[Item]) -> str:
     )
 
 
+def select(
+    repository: Repository, backup: str | None, kind: str, name: str, current: Sequence[Item]
+) -> tuple[str, Manifest, Item]:
+    """Return the same as `locate`, but raise Failure if the name now belongs to another server or volume."""
+    backup, manifest, item = locate(repository, backup, kind, name, current)
+    if conflict := name_conflict(item, name, current):
+        raise Failure(f"{conflict}. Nothing was changed: give the ID of the {kind} that you want to restore")
+    return backup, manifest, item
+
+
 class DiskRestore:
-    """Restores lost servers and volumes. `results` gets an entry for each attempt."""
+    """Restores servers and volumes, as themselves or as copies. `results` gets an entry for each attempt."""
 
     def __init__(self, client: Client, repository: Repository, state_path: Path, progress: Progress) -> None:
         self._client, self._repository, self._state_path, self._progress = client, repository, state_path, progress
@@ -100,9 +109,7 @@ class DiskRestore:
         An existing server is replaced after `confirm` has accepted the question. Without it, Failure is raised.
         """
         current = self._client.ask("recovery.items", list[Item])
-        backup, manifest, item = locate(self._repository, backup, kind, name, current)
-        if conflict := name_conflict(item, name, current):
-            raise Failure(f"{conflict}. Nothing was changed: give the ID of the {kind} that you want to restore")
+        backup, manifest, item = select(self._repository, backup, kind, name, current)
         existing = {one.id: one for one in current}  # Questions and results use the current names.
         item = existing.get(item.id, item)
         attached = (
@@ -124,6 +131,43 @@ class DiskRestore:
         self.results[-1]["notes"] += [
             f"{title(one)} exists and keeps its current data" for one in volumes if one not in lost
         ]
+
+    def copy(self, backup: str | None, server: str, new_name: str) -> None:
+        """Restore a server and its volumes under new IDs, and leave the new server stopped.
+
+        The result has the new server's ID as `new_id`. Raise Failure if the backup does not have what a copy needs.
+        """
+        current = self._client.ask("recovery.items", list[Item])
+        backup, manifest, item = select(self._repository, backup, "server", server, current)
+        hint = f"the copy is stopped, because it would act like the original: run `nova0 start {shlex.quote(new_name)}`"
+        self._restore_copy(backup, item, copies.of_server(manifest, item.id, new_name), hint)
+
+    def disk_as_volume(self, backup: str | None, kind: str, name: str, device: str | None, new_name: str) -> None:
+        """Restore a volume, or the disk `device` of a server, as a new volume. The default is the root disk.
+
+        The result has the new volume's ID as `new_id`. Raise Failure if the backup has no such disk.
+        """
+        current = self._client.ask("recovery.items", list[Item])
+        backup, manifest, item = select(self._repository, backup, kind, name, current)
+        if kind == "volume":
+            copy = copies.of_volume(manifest.volumes[item.id], new_name)
+        else:
+            copy = copies.of_disk(manifest, manifest.servers[item.id], device or ROOT_DEVICE, new_name)
+        hint = f"to read its files, run `nova0 volume attach {shlex.quote(new_name)} SERVER`"
+        self._restore_copy(backup, item, copy, hint)
+
+    def _restore_copy(self, backup: str, item: Item, copy: copies.Copy, hint: str) -> None:
+        result, show = self._new_result(item, backup), partial(self._progress.stage, title(item))
+        result["new_id"] = None
+        try:
+            status, left_out = copy.restore(self._client, self._repository, self._state_path, show)
+        except (MeshError, Failure, OSError) as error:
+            result["error"] = str(error)
+            return
+        if status.error:
+            result["error"] = status.error
+        else:
+            result["new_id"], result["notes"] = copy.new_id, [*(f"not copied: {one}" for one in left_out), hint]
 
     def _replace(
         self, backup: str, manifest: Manifest, item: Item, volumes: list[Item], confirm: Callable[[str], None]
@@ -188,19 +232,9 @@ class DiskRestore:
 
     @contextmanager
     def _staged(self, item: Item, disks: dict[str, Blob], disk_format: str) -> Iterator[None]:
-        if self._state_path.stat().st_uid != os.geteuid():
-            raise Failure(f"the controller could not read your files: run this as the owner of {self._state_path}")
-        directory = staging.directory(self._state_path)
-        with atomic_file.locked(self._state_path / "run/restore.held") as held:
-            if not held:
-                raise Failure("another restore is running: wait until it has ended")
-            shutil.rmtree(directory, ignore_errors=True)
-            directory.mkdir(mode=0o700)
-            try:
-                self._stage(item, disks, disk_format)
-                yield
-            finally:
-                shutil.rmtree(directory)
+        with staging_area.reserved(self._state_path):
+            self._stage(item, disks, disk_format)
+            yield
 
     def _stage(self, item: Item, disks: dict[str, Blob], disk_format: str) -> None:
         for device, blob in disks.items():

@@ -7,7 +7,8 @@ revoked if the replaced database is readable, and the command names the newer re
 resources whose data is missing.
 
 With one of these options, it restores data from a directory written by `nova0 backup --all`. Only --replace overwrites
-an existing server and its volumes (docs/how-to/restore.md).
+an existing server and its volumes. With --as, the data becomes a new, stopped server or a new volume beside the
+original (docs/how-to/restore.md).
 
 Example:
     $ sudo nova0 restore /srv/nova0.tar --yes
@@ -34,6 +35,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--replace", action="store_true", help="with --server: return an existing server to the backup in place"
     )
+    parser.add_argument(
+        "--as", dest="new_name", metavar="NAME", help="with --server or --volume: restore a copy under this name"
+    )
+    parser.add_argument(
+        "--device", metavar="DEVICE", help="with --server and --as: restore only this disk, such as vda, as a volume"
+    )
     parser.add_argument("--backup", metavar="NAME", help="the backup in the directory (default: the newest)")
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
@@ -54,6 +61,14 @@ def run(args: argparse.Namespace) -> int:
         raise Failure("--revive-access applies only when the database is restored", code=2)
     if args.replace and args.server is None:
         raise Failure("--replace needs --server NAME", code=2)
+    if args.device is not None and (args.server is None or args.new_name is None):
+        raise Failure("--device needs --server NAME and --as NAME", code=2)
+    if args.new_name is not None:
+        from nova0.cli.backups import copy_commands
+
+        if args.replace or (args.server is None and args.volume is None):
+            raise Failure("--as needs --server NAME or --volume NAME, and cannot be used with --replace", code=2)
+        return copy_commands.restore_copy(args)
     if only_disks:
         from nova0.cli.backups import commands
 

@@ -10,6 +10,11 @@ def directory(state_dir: Path) -> Path:
     return state_dir / "run" / "restore-disks"
 
 
+def lock_path(state_dir: Path) -> Path:
+    """Return the file that a process locks while it uses the directory."""
+    return state_dir / "run" / "restore.held"
+
+
 def path(state_dir: Path, id: str, device: str) -> Path:
     """Return the file of one disk of a server or a volume."""
     return directory(state_dir) / f"{id}-{device}"

@@ -15,12 +15,14 @@ from msgspec.structs import replace
 
 from nova0.alerting.tracker import Record
 from nova0.controller import hooks
+from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import FactRow
 from nova0.controller.db.store import StoreDamaged, StoreUnavailable
 from nova0.controller.services import Services
 from nova0.controller.specs import registry
 from nova0.controller.specs.model import Check
 from nova0.metrics import Family, Sample, gauge
+from nova0.objects.backup_copy import TEST_PROJECT
 
 LOG = logging.getLogger(__name__)
 METRICS_TIMEOUT_S = 2.0
@@ -49,6 +51,9 @@ def find(services: Services, wanted: Callable[[Check], bool] = lambda check: Tru
         for spec in registry.specs()
         for check in filter(wanted, spec.checks)
     }
+    if servers := {one.server for some in found.values() for one in some if one.server}:
+        ignored = services.store.read(lambda: _test_copies(servers))
+        found = {name: [one for one in some if one.server not in ignored] for name, some in found.items()}
     known = services.store.read(records) if any(found.values()) else {}
     since = {id: one.item.since for id, one in known.items() if one.is_present or one.is_announced}
     return {
@@ -82,6 +87,12 @@ def families(services: Services, more: Callable[[Services], list[Family]] = lamb
         found, others = find(services), more(services)
     samples = [Sample({"check": name}, len(issues)) for name, issues in found.items()]
     return [gauge("nova0_health_issues", "Current health issues by check.", *samples), *others]
+
+
+def _test_copies(servers: set[str]) -> set[str]:
+    """Return those of the servers that boot tests have created, whose conditions need no administrator."""
+    query = InstanceRow.select(InstanceRow.uuid).where(InstanceRow.project_id == TEST_PROJECT)
+    return {row.uuid for row in query.where(InstanceRow.uuid.in_(list(servers)))}
 
 
 def _run(services: Services, check: Check) -> list[Issue]:

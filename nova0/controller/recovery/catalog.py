@@ -17,14 +17,16 @@ from nova0.controller.volume.encryption import keys
 from nova0.controller.volume.orders import label_of, on_the_wire
 from nova0.controller.volume.tables import NO_PROJECT, VolumeRow
 from nova0.objects.backup import Item, SavedServer, SavedVolume
+from nova0.objects.backup_copy import TEST_PROJECT
 from nova0.objects.errors import CaptureInterrupted, RecoveryRefused
 from nova0.objects.states import PowerState
 
 # The disk of a shelved and offloaded server is an image, which is backed up with the controller. A cell backs up
-# its servers itself.
+# its servers itself. The copy of a boot test never has a launch time.
 _SERVERS = "deleted_at IS NULL AND launched_at IS NOT NULL AND vm_state NOT IN ('soft-delete', 'shelved_offloaded')"
 _SERVERS += " AND cell IS NULL"
 _VOLUMES = f"project_id <> '{NO_PROJECT}' AND status NOT IN ('creating', 'downloading', 'deleting')"
+_VOLUMES += f" AND project_id <> '{TEST_PROJECT}'"
 
 
 class StoreCatalog:

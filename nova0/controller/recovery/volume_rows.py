@@ -19,7 +19,9 @@ from nova0.controller.volume.tables import (
     VolumeKeyRow,
     VolumeRow,
 )
+from nova0.controller.volume.type_tables import VolumeTypeRow
 from nova0.objects.backup import SavedServer, SavedVolume
+from nova0.objects.backup_copy import TEST_PROJECT
 from nova0.objects.recovery import VolumeCopy
 
 
@@ -29,14 +31,9 @@ def require_project(project_id: str) -> None:
         raise Conflict(f"Its project {project_id} is not in the database. Use `nova0 export` to save its data.")
 
 
-def create(saved: SavedVolume) -> VolumeRow:
-    """Create the row of a volume, without a pool. The project's default type replaces a type that does not exist."""
+def type_for(saved: SavedVolume) -> VolumeTypeRow:
+    """Return the type of a restored volume. The project's default type replaces a type that does not exist."""
     label, encrypted = saved.label, saved.volume.encrypted
-    require_project(label.project_id)
-    if saved.volume.lun:
-        volumes.refuse_managed(saved.volume.lun)
-    if encrypted and not saved.wrapped_key:
-        raise Conflict("The volume is encrypted, and only the database that was replaced has its key.")
     candidates = sorted(
         [types.default_of(label.project_id), *types.everything()], key=lambda one: one.id != label.type_id
     )
@@ -45,6 +42,19 @@ def create(saved: SavedVolume) -> VolumeRow:
         raise Conflict(
             f"The volume type no longer exists. Create an {'' if encrypted else 'un'}encrypted volume type first."
         )
+    return kind
+
+
+def create(saved: SavedVolume) -> VolumeRow:
+    """Create the row of a volume, without a pool."""
+    label, encrypted = saved.label, saved.volume.encrypted
+    if label.project_id != TEST_PROJECT:
+        require_project(label.project_id)
+    if saved.volume.lun:
+        volumes.refuse_managed(saved.volume.lun)
+    if encrypted and not saved.wrapped_key:
+        raise Conflict("The volume is encrypted, and only the database that was replaced has its key.")
+    kind = type_for(saved)
     row: VolumeRow = VolumeRow.create(
         id=label.id,
         project_id=label.project_id,

@@ -7,10 +7,10 @@ SPEC = ServiceSpec(
     layer=0,
     apis=(Api("mesh", (Mount("/mesh/v1", ("api.mesh",)),), "api.error_bodies:mesh_shape", has_policy=False),),
     tables=("db.operation_tables",),
-    operations=("workflows",),
+    operations=("workflows", "recovery.operations"),
     events=(Events("quotas"), Events("hosts", is_for_admins=True), Events("operations")),
     history=("operation", "outbox"),
-    periodic=(Every(3600, "health.data_files:scan"),),
+    periodic=(Every(3600, "health.data_files:scan"), Every(300, "recovery.copies:sweep")),
     checks=(
         Check("database", "health.tasks:database"),
         Check("tasks", "health.tasks:failing"),

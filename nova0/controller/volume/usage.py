@@ -17,6 +17,7 @@ from nova0.controller.volume.tables import (
     VolumeSnapshotRow,
     VolumeUsageRow,
 )
+from nova0.objects.backup_copy import TEST_PROJECT
 
 KINDS = {VolumeRow: "volume", VolumeSnapshotRow: "snapshot", VolumeBackupRow: "backup"}
 _PAST = "SELECT kind, project_id, size_gb, began_at, ended_at FROM volume_usage"
@@ -57,4 +58,5 @@ def gib_hours(start: float, stop: float, project_id: str | None) -> dict[str, Co
     for project, kind, gib_seconds in DATABASE.rows(sql, values):
         found[project].update({kind: gib_seconds / 3600})
     found.pop(NO_PROJECT, None)
+    found.pop(TEST_PROJECT, None)
     return found

@@ -1,0 +1,1 @@
+"""Contains the workflows that restore copies from a backup."""
