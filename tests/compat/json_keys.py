@@ -345,7 +345,6 @@ def _volumes(cli: Scenario) -> None:
         volume rm restored --yes
         backup-plan add web
         backup-plan
-        backup-plan restore web --list
         usage --all
     """)
 

@@ -12,6 +12,7 @@ from nova0.controller.hosts import retry
 from nova0.controller.image import storage
 from nova0.controller.volume import usage
 from nova0.controller.volume.operations import base
+from tests.operations import checker
 from tests.operations.test_boot_from_volume import backed, mapping, volumes_of
 from tests.operations.world import CONTROLLER, HOSTS
 from tests.waiting import wait_until
@@ -115,6 +116,7 @@ def a_day(world):
 @pytest.mark.parametrize("kind", ["snapshot", "backup"])
 def test_a_plan_keeps_its_newest_and_deletes_only_its_own(world, kind):
     server = backed(world, mapping("blank", volume_size=1, delete_on_termination=True))
+    checker.settle(world)  # It reads only recent notifications, and the plan will send many.
     root, data = volumes_of(world, server)
     own = world.request("POST", f"{V}/{kind}s", {kind: {"volume_id": root, "force": True}}).json()[kind]["id"]
     world.wait_idle()
