@@ -28,6 +28,10 @@ class CopyOrder(msgspec.Struct, frozen=True, kw_only=True):
     volumes: dict[Uuid, SavedVolume] = {}  # The keys are the new IDs.
     test_timeout_s: Seconds | None = None  # If this is set, the server is booted in isolation and then deleted.
 
+    def __post_init__(self) -> None:
+        if self.server is None and (len(self.volumes) != 1 or self.is_test):
+            raise ValueError("an order without a server must have exactly one volume, and cannot be a test")
+
     @property
     def is_test(self) -> bool:
         return self.test_timeout_s is not None

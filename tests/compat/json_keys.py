@@ -387,6 +387,7 @@ def _administration(cli: Scenario) -> None:
         export web --format raw
         restore backups --disks
         restore backups --server web --as web-restored
+        rm web-restored
         store copy state/store.sqlite copy.sqlite
         store accept
         store files

@@ -132,6 +132,7 @@ def _checked(name: str) -> str:
 def _wait(
     client: Client, workflow: str, show: Callable[[str], None], until: Callable[[CopyStatus], bool]
 ) -> CopyStatus:
+    status: CopyStatus
     try:
         while not until(status := client.ask("recovery.copy_status", CopyStatus, id=workflow)):
             show(status.stage)

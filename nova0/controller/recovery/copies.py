@@ -51,7 +51,8 @@ def begin(context: OperationContext, order: CopyOrder) -> tuple[str, list[str]]:
 def status(context: OperationContext, workflow_id: str) -> CopyStatus:
     """Return the progress of a copy or a boot test."""
     row = context.store.read(lambda: OperationRow.known("uuid", workflow_id))
-    is_finished, outcome = row.state not in UNFINISHED, None
+    is_finished = row.state not in UNFINISHED
+    outcome: Outcome | None = None
     if row.kind == BootTest.kind and is_finished:
         outcome = BootTest.state_of(row).outcome or Outcome("not tested", row.error or "the test was interrupted")
     return CopyStatus(

@@ -51,7 +51,7 @@ def create_server(order: CopyOrder, server: CopiedServer) -> list[str]:
     """Create a server without a host, with its ports and attachments. Return what is left out. Raise ApiError."""
     saved, instance, left_out = server.saved, server.saved.instance, list[str]()
     project_id, user_id = (TEST_PROJECT, TEST_PROJECT) if order.is_test else (instance.project_id, instance.user_id)
-    networks, tags = [], instance.device_tags
+    networks, tags = list[dict[str, str]](), instance.device_tags
     for port in () if order.is_test else instance.ports:
         if _create_port(server, port, len(networks), left_out):
             networks.append({"uuid": port.network_id} | ({"tag": tags[port.mac]} if port.mac in tags else {}))
@@ -132,7 +132,7 @@ def _spec(
 
 def _attach_volumes(order: CopyOrder, server: CopiedServer, left_out: list[str]) -> list[dict[str, Any]]:
     """Attach the new volumes like the old ones, and return their block device mappings."""
-    new_ids, mappings = {saved.label.id: id for id, saved in order.volumes.items()}, []
+    new_ids, mappings = {saved.label.id: id for id, saved in order.volumes.items()}, list[dict[str, Any]]()
     for one in server.saved.instance.volumes:
         if one.volume_id not in new_ids:
             left_out.append(f"volume {one.volume_id} on {one.device} (it is not in the backup)")
@@ -174,7 +174,7 @@ def _create_port(server: CopiedServer, port: Port, position: int, left_out: list
     if network is None or not subnets or not is_allowed:
         left_out.append(f"the port on network {port.network_name} (the project no longer has that network)")
         return False
-    own_group, groups = saved.relations.group, []
+    own_group, groups = saved.relations.group, list[str]()
     for id in saved.port_groups.get(port.id, ()):
         if own_group and id == own_group.id:
             left_out.append("the original's own firewall rules")
