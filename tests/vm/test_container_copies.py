@@ -12,7 +12,7 @@ import pytest
 
 from nova0.host.virt.driver import GuestDisks
 from nova0.host.virt.driver_loader import load_driver
-from nova0.host.virt.lxc import disk_copies, write_trace
+from nova0.host.virt.lxc import config, counters, disk_copies, write_trace
 from nova0.host.virt.supervised import machine
 from nova0.objects.backup import Bitmaps
 from nova0.objects.errors import CaptureInterrupted, DriverError, NoSpace
@@ -225,6 +225,31 @@ def test_a_new_agent_ends_the_pause_of_a_copy_but_not_that_of_a_user(container):
     container.capture()
     assert restart_agent() == PowerState.PAUSED
     container.driver.unpause(container.uuid)
+
+
+@pytest.mark.skipif(not (config.CGROUPS / "freezer").exists(), reason="needs cgroup v1")
+def test_lxc_never_has_to_wait_for_the_freezer(container, monkeypatch):
+    def recording(command, guest, *options):
+        states.append((command, counters.freezer_of(guest).read_text().strip()))
+        return run(command, guest, *options)
+
+    states, run = [], container.driver._lxc
+    with monkeypatch.context() as patch:
+        patch.setattr("nova0.host.virt.lxc.driver.FREEZE_POLLS", 10_000)
+        patch.setattr(container.driver, "_lxc", recording)
+        container.driver.pause(container.uuid)
+        container.driver.unpause(container.uuid)
+    assert states == [("freeze", "FROZEN"), ("unfreeze", "THAWED")]
+
+
+def test_the_program_deletes_its_copy_if_the_agent_disappears(container):
+    running = disk_copies.LiveCopy(
+        container.guest.disk(container.disk.name), copy := container.directory / "x", nothing
+    )
+    running.wait()
+    assert copy.exists()
+    running.close()
+    assert not copy.exists()
 
 
 def test_a_reboot_during_the_copy_is_tracked(container, caplog):

@@ -30,6 +30,7 @@ ALLOWED = {
     ("nova0/controller/heat/runner/main.py", "_load_api"): "a file in the sandbox's memory",
     ("nova0/host/virt/lxc/addressing.py", "_run_dhcp_client"): "a script in a private tmpfs",
     ("nova0/host/virt/lxc/addressing.py", "configure"): "a kernel setting",
+    ("nova0/host/virt/lxc/driver.py", "_set_freezer"): "a kernel setting",
     ("nova0/host/virt/lxc/helper.py", "_leave_apparmor_profile"): "a kernel setting",
     ("nova0/host/virt/lxc/helper.py", "_prepare_application"): "files that each start writes again",
     ("nova0/host/virt/lxc/helper.py", "main"): "a log",

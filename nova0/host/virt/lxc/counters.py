@@ -35,12 +35,7 @@ def of_cgroup(membership: str, cgroups: Path = config.CGROUPS) -> tuple[int, int
 
     `membership` is the text of /proc/PID/cgroup. The memory excludes inactive caches. Raise OSError or LookupError.
     """
-    paths: dict[str, str] = {}
-    for line in membership.splitlines():
-        _, controllers, path = line.split(":", 2)
-        above, found, below = path.partition(_PAYLOAD)  # The container's init may have moved to a child cgroup.
-        if found:
-            paths |= dict.fromkeys(controllers.split(","), above + found + below.partition("/")[0])
+    paths = _cgroup_paths(membership)
     if (cgroups / "cgroup.controllers").exists():
         cpu = memory = f"{cgroups}{paths['']}"
         quota, cpu_ns = _text(f"{cpu}/cpu.max").split()[0], _value(f"{cpu}/cpu.stat", "usage_usec") * 1000
@@ -50,6 +45,22 @@ def of_cgroup(membership: str, cgroups: Path = config.CGROUPS) -> tuple[int, int
         quota, cpu_ns = _text(f"{cpu}/cpu.cfs_quota_us").strip(), int(_text(f"{usage}/cpuacct.usage"))
         used = int(_text(f"{memory}/memory.usage_in_bytes")) - _value(f"{memory}/memory.stat", "total_inactive_file")
     return max(int(quota) // config.CPU_PERIOD_US if quota.isdecimal() else 1, 1), cpu_ns, max(used, 0)
+
+
+def freezer_of(guest: Guest) -> Path:
+    """Return the state file of a container's freezer in cgroup v1. Raise OSError or LookupError."""
+    return Path(f"{config.CGROUPS}/freezer{_cgroup_paths(_find_processes(guest)[1])['freezer']}/freezer.state")
+
+
+def _cgroup_paths(membership: str) -> dict[str, str]:
+    """Return the container's cgroup for each controller."""
+    paths: dict[str, str] = {}
+    for line in membership.splitlines():
+        _, controllers, path = line.split(":", 2)
+        above, found, below = path.partition(_PAYLOAD)  # The container's init may have moved to a child cgroup.
+        if found:
+            paths |= dict.fromkeys(controllers.split(","), above + found + below.partition("/")[0])
+    return paths
 
 
 def _read(guest: Guest, traffic: dict[str, tuple[int, int]]) -> GuestCounters:

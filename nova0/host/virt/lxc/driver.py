@@ -17,6 +17,7 @@ from itertools import count
 from pathlib import Path
 from typing import ClassVar
 
+import gevent
 from msgspec.structs import replace
 
 from nova0.disk_image import layout
@@ -48,6 +49,7 @@ from nova0.system.threads import offload
 LOG = logging.getLogger(__name__)
 _HERE = Path(__file__).parent
 STOP_TIMEOUT_S = 9.0  # An application is killed by the second shutdown request, which follows after 10 s.
+FREEZE_POLLS, FREEZE_POLL_INTERVAL_S = 200, 0.005
 
 
 class LxcDriver(ContainerControl):
@@ -291,6 +293,8 @@ class LxcDriver(ContainerControl):
         self._lxc("stop", guest, "--kill")
 
     def set_paused(self, guest: Guest, is_paused: bool) -> None:
+        with suppress(OSError, LookupError):  # Only cgroup v1 has this file.
+            _set_freezer(counters.freezer_of(guest), "FROZEN" if is_paused else "THAWED")
         self._lxc("freeze" if is_paused else "unfreeze", guest)
         if is_paused:
             flush(guest)
@@ -335,6 +339,15 @@ class LxcDriver(ContainerControl):
         for node in _usb_nodes(guest):
             if self._owns(guest, node):
                 os.chown(node, 0, -1)
+
+
+def _set_freezer(file: Path, state: str) -> None:
+    """Change a freezer of cgroup v1 ahead of LXC, which sleeps for a second unless all processes stop at once."""
+    file.write_text(state)
+    for _ in range(FREEZE_POLLS):
+        if file.read_text().strip() == state:
+            return
+        gevent.sleep(FREEZE_POLL_INTERVAL_S)
 
 
 def _usb_nodes(guest: Guest) -> list[str]:
