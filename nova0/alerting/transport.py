@@ -114,5 +114,7 @@ def _apprise(url: str, notification: dict[str, str]) -> str:
 def _without_secrets(text: str, url: str) -> str:
     """Hide each word of the text that also occurs in the URL, in any case."""
     rest = url.partition("://")[2]
-    secret = set(re.findall(r"\w{3,}", f"{rest} {unquote(rest)}".lower()))
-    return re.sub(r"\w{3,}", lambda word: "***" if word[0].lower() in secret else word[0], text)
+    secret = set(re.findall(r"[0-9A-Za-z_\x80-\U0010ffff]{3,}", f"{rest} {unquote(rest)}".lower()))
+    return re.sub(
+        r"[0-9A-Za-z_\x80-\U0010ffff]{3,}", lambda word: "***" if word[0].lower() in secret else word[0], text
+    )

@@ -5,6 +5,7 @@ import pytest
 from agents import conductor
 from nova0.controller.dns import reports, serving
 from nova0.controller.dns.tables import RecordSetRow, ZoneRow
+from nova0.controller.hosts import shutdowns
 from nova0.objects.network.dns import ZoneReport
 from tests.operations.balancers import Api
 from tests.operations.world import CONTROLLER, HOSTS
@@ -139,3 +140,13 @@ def test_guests_use_no_failed_or_evicted_name_server(world, zone, monkeypatch):
     monkeypatch.setattr(world.machines[CONTROLLER].liveness, "evicted", lambda: {"lab2": ("stolen", 0)})
     zone.change()
     wait_for(3)
+
+
+def test_the_lack_of_a_name_server_is_expected_while_its_host_reboots(world, zone, monkeypatch):
+    for host in HOSTS:
+        world.kill(host)
+    services = world.machines[CONTROLLER].services
+    wait_until(lambda: [one.is_expected for one in reports.issues(services)] == [False])
+    monkeypatch.setattr(shutdowns, "recorded", lambda: {HOSTS[0]})
+    assert [one.is_expected for one in reports.issues(services)] == [True]
+    world.heal()

@@ -9,6 +9,7 @@ from typing import Any
 from nova0.controller.dns import contents, host_views, serving
 from nova0.controller.dns.tables import TsigKeyRow, ZoneRow
 from nova0.controller.health.issues import Issue
+from nova0.controller.hosts import shutdowns
 from nova0.controller.services import Services
 from nova0.objects.network.dns import ZoneReport
 
@@ -49,7 +50,11 @@ def issues(services: Services) -> list[Issue]:
     def read() -> list[Issue]:
         hosts, zones, found = serving.servers().keys() & alive, ZoneRow.where("TRUE ORDER BY name"), []
         if not hosts:
-            found.append(Issue("controller", "no host that serves DNS is reachable", f"start one, or {serving.REMEDY}"))
+            what, is_rebooting = (
+                "no host that serves DNS is reachable",
+                bool(serving.servers().keys() & shutdowns.recorded()),
+            )
+            found.append(Issue("controller", what, f"start one, or {serving.REMEDY}", is_expected=is_rebooting))
         for host in sorted(hosts):
             if failed := [f"{zone.name}: {error}" for zone in zones if (error := zone.report_of(host).error)]:
                 what = f"{len(failed)} of {len(zones)} DNS zones failed, such as {failed[0]}"

@@ -33,7 +33,7 @@ class Copying(VolumeOperation[CopyStateT]):
     def copy_step(
         self, disk_format: CopyFormat, most_bytes: int, snapshot_id: str | None = None, remedy: str = ""
     ) -> Done | RetryAfter:
-        """Its host makes the copy, and gives up as soon as that is over `most_bytes`. `remedy` then ends the error."""
+        """Copy the volume on its host. If the copy exceeds `most_bytes`, fail with an error that ends in `remedy`."""
         if self.state.max_bytes is None:  # so that it is the same call after a restart
             self.state.max_bytes = min(most_bytes, 1 << 48)
             self.write(lambda: OperationRow.change({"uuid": self.row.uuid}, data=self.data))
