@@ -25,6 +25,7 @@ from nova0.host.virt import fake_consoles
 from nova0.processes.api_ports import Place
 from nova0.processes.api_workers.pool import Pool
 from nova0.processes.api_workers.shared import Settings
+from nova0.system.tasks import Tasks
 from tests import stores
 from tests.viewers import Viewer, read_png, target, token_of
 from tests.waiting import wait_until
@@ -315,7 +316,10 @@ def test_through_an_api_worker_and_tls(cloud, compute, server, stack, tmp_path):
     url, store = f"https://127.0.0.1:{listener.getsockname()[1]}", stores.location(folder / "store.sqlite")
     places = [Place("", 0, (files.certificate, files.key))]
     pool = Pool(
-        cloud.services, [listener], Settings(count=1, store=store, state_dir=folder, public_url=url, places=places)
+        cloud.services,
+        [listener],
+        Settings(count=1, store=store, state_dir=folder, public_url=url, places=places),
+        Tasks(),
     )
     stack.callback(pool.stop)
     pool.start()

@@ -47,8 +47,8 @@ def add(http, zone, label, type="A", *records):
     )
 
 
-def upload(http, text="$ORIGIN new.example.\n$GENERATE 1-2 h$ 60 A 192.0.2.1\nh1 60 A 192.0.2.2"):
-    return http("POST", f"{DNS}/zones/tasks/imports", data=text, headers={"Content-Type": "text/dns"})
+def upload(http, text="$ORIGIN new.example.\n$GENERATE 1-2 h$ 60 A 192.0.2.1\nh1 60 A 192.0.2.2", **more):
+    return http("POST", f"{DNS}/zones/tasks/imports", data=text, headers={"Content-Type": "text/dns"}, **more)
 
 
 def labels(http, zone, query="type=A"):
@@ -222,7 +222,8 @@ def test_an_import_stops_at_the_first_record_over_a_quota(cloud):
 
 @pytest.mark.full
 def test_the_largest_import_keeps_the_limit_on_the_writers_time(cloud, zone):
-    task = ok(upload(cloud.demo, "$ORIGIN big.example.\n$GENERATE 1-20000 h$ 60 A 192.0.2.1"))
+    """The import takes seconds of CPU time outside the writer, so the client waits for as long as the machine needs."""
+    task = ok(upload(cloud.demo, "$ORIGIN big.example.\n$GENERATE 1-20000 h$ 60 A 192.0.2.1", timeout=None))
     assert labels(cloud.demo, f"{DNS}/zones/{task['zone_id']}", "name=h*&limit=3") == ["h1", "h2", "h3"]
 
 

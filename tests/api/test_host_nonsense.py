@@ -243,6 +243,7 @@ def test_doctor_on_the_controller_names_the_host_that_keeps_guests_in_doubt(lab,
         unassigned=SimpleNamespace(kept=lambda: {"a": 1, "b": 2}),
         networks=SimpleNamespace(troubles=lambda: taps),
         shared=SimpleNamespace(troubles=list),
+        records=SimpleNamespace(all=list),
     )
     report(lab.machines["lab1"], notes=["KVM does not answer"], troubles=Guests.troubles(kept))
     states = lab.cloud.services.store.read(lambda: [(row.host, json.dumps(row.state)) for row in HostRow.select()])

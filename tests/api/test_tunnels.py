@@ -24,6 +24,7 @@ from nova0.host.exposure import tunnels
 from nova0.processes.api_ports import Place
 from nova0.processes.api_workers.pool import Pool
 from nova0.processes.api_workers.shared import Settings
+from nova0.system.tasks import Tasks
 from tests import stores
 from tests.waiting import wait_until
 
@@ -159,6 +160,7 @@ def test_so_they_do_through_an_api_worker(cloud, guest, tunnel, stack, tmp_path)
             public_url=url,
             places=[Place("", 0, (files.certificate, files.key))],
         ),
+        Tasks(),
     )
     stack.callback(pool.stop)
     pool.start()

@@ -28,6 +28,7 @@ from nova0.controller.db.operation_tables import UNFINISHED, OperationRow  # noq
 from nova0.processes.api_ports import Place  # noqa: E402
 from nova0.processes.api_workers.pool import Pool  # noqa: E402
 from nova0.processes.api_workers.shared import Settings  # noqa: E402
+from nova0.system.tasks import Tasks  # noqa: E402
 from tests.local_net import LocalNet  # noqa: E402
 from tests.unit.conductor.conftest import ScriptedHost  # noqa: E402
 
@@ -73,7 +74,7 @@ def main(folder, location, number, names, api):
         url = f"http://127.0.0.1:{listener.getsockname()[1]}"
         controller.start()
         settings = Settings(count=1, store=location, state_dir=folder, public_url=url, places=[Place("", 0, None)])
-        Pool(controller.services, [listener], settings).start()
+        Pool(controller.services, [listener], settings, Tasks()).start()
     print("READY", url, flush=True)
     select([sys.stdin], [], [])
     if not api:
