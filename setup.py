@@ -47,6 +47,8 @@ setup(
         "acme>=5",
         "dnspython>=2.7",
         "apprise>=2.5,<3",
+        "zstandard>=0.22",
+        "tzdata",
         "Authlib>=1.7",
         "joserfc>=1.5",
         "ldap3>=2.9.1",

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import msgspec
 from gevent.lock import RLock
 from msgspec.structs import replace
+from nova0.agents.backup_files import BackupFiles
 
 from nova0.mesh.bus import Status
 from nova0.mesh.errors import BadArguments, NotAllowed
@@ -63,7 +64,7 @@ class ControllerAgent(_DataFiles, ControllerAPI):
             )
 
 
-class ReplicaAgent(_DataFiles, ReplicaAPI):
+class ReplicaAgent(_DataFiles, BackupFiles, ReplicaAPI):
     """Keeps a copy of an SQLite controller in the directory `standby`, until `nova0 standby promote` installs it."""
 
     def __init__(self, node: Node, state_dir: Path) -> None:
@@ -71,6 +72,7 @@ class ReplicaAgent(_DataFiles, ReplicaAPI):
         self._confirmed: tuple[int, Moment, int] | None = None  # The mark, its time, and the number of missing files.
         self._watch: ControllerWatch | None = None
         super().__init__(node, self._files.root)
+        BackupFiles.__init__(self, is_host="host" in node.identity.certificate.roles)
 
     def status(self) -> StoreCopy:
         record, epoch = self._files.read(), self._node.stores.epochs.term.epoch

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.ports import free_port
+from tests.waiting import wait_until
 
 _CONF = """[global]
 fsid = {fsid}
@@ -73,7 +74,7 @@ class Cluster:
     def __init__(
         self, cephx: bool = False, host: str = "127.0.0.1", inside: Sequence[str] = (), more: str = ""
     ) -> None:
-        self.host, self.port, self._inside = host, free_port(), tuple(inside)
+        self.host, self.port, self.inside = host, free_port(), tuple(inside)
         self.folder = Path(tempfile.mkdtemp(prefix="nova0-ceph-"))
         self.conf, self._daemons = self.folder / "ceph.conf", []
         atexit.register(self.remove)
@@ -94,7 +95,7 @@ class Cluster:
 
     def _start_monitor(self) -> None:
         self.monitor = self.daemon("ceph-mon", "-i", "a", "--public-addrv", f"[v2:{self.host}:{self.port}]")
-        if not self._inside:
+        if not self.inside:
             _await_port(self.port, self.monitor, self.host)
 
     def restart_monitor(self) -> None:
@@ -109,14 +110,14 @@ class Cluster:
 
     def run(self, program: str, *words: Any) -> str:
         """One of Ceph's programs (ceph, rbd, radosgw-admin); what it prints."""
-        command = [*self._inside, program, "-c", self.conf, *words]
+        command = [*self.inside, program, "-c", self.conf, *words]
         done = subprocess.run(command, capture_output=True, text=True, timeout=180)
         assert done.returncode == 0, f"{program}: {done.stderr}"
         return done.stdout
 
     def daemon(self, program: str, *words: Any) -> subprocess.Popen:
         with open(self.folder / f"{program}.out", "ab") as out:
-            words = (*self._inside, "setpriv", "--pdeathsig=KILL", program, "-c", self.conf, "-f", *words)
+            words = (*self.inside, "setpriv", "--pdeathsig=KILL", program, "-c", self.conf, "-f", *words)
             self._daemons.append(subprocess.Popen(words, stdout=out, stderr=out, cwd="/"))
         return self._daemons[-1]
 
@@ -131,15 +132,20 @@ class Gateway:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster, self._port = cluster, free_port()
-        self.url = f"http://127.0.0.1:{self._port}"
+        self.url = f"http://{cluster.host}:{self._port}"
         self.access_key, self.secret_key = secrets.token_hex(10), secrets.token_hex(20)
         self.start()
         keys = (f"--access-key={self.access_key}", f"--secret-key={self.secret_key}")
         cluster.run("radosgw-admin", "user", "create", "--uid=nova0", "--display-name=nova0", *keys)
 
     def start(self) -> None:
-        self._process = self._cluster.daemon("radosgw", f"--rgw-frontends=beast endpoint=127.0.0.1:{self._port}")
-        _await_port(self._port, self._process)
+        host, inside = self._cluster.host, self._cluster.inside
+        self._process = self._cluster.daemon("radosgw", f"--rgw-frontends=beast endpoint={host}:{self._port}")
+        if inside:
+            probe = [*inside, "bash", "-c", f": < /dev/tcp/{host}/{self._port}"]
+            wait_until(lambda: not subprocess.run(probe, capture_output=True).returncode, timeout_s=180, interval_s=0.5)
+        else:
+            _await_port(self._port, self._process)
 
     def kill(self) -> None:
         _kill(self._process)

@@ -84,6 +84,8 @@ ABOUT = {  # verbs that are nothing without a second word
 }
 # A newer flag begins like each of these flags. Their abbreviations still work, down to the one given here.
 KEPT_ABBREVIATIONS = {
+    "nova0 backup prune": {"--keep": "--k"},
+    "nova0 backup-plan add": {"--keep": "--k", "--tag": "--t"},
     "nova0 class add": {"--expires": "--e"},
     "nova0 doctor": {"--fake": "--f", "--help": "--h"},
     "nova0 image add": {"--user": "--u"},
@@ -99,7 +101,7 @@ KEPT_ABBREVIATIONS = {
         "--wait-ready": "--w",
     },
     "nova0 resize": {"--debug": "--d"},
-    "nova0 restore": {"--debug": "--d", "--revive-access": "--r"},
+    "nova0 restore": {"--debug": "--d", "--keep-store": "--k", "--revive-access": "--r"},
     "nova0 store accept": {"--config-file": "--c", "--debug": "--d"},
     "nova0 top": {"--sort": "--s"},
     "nova0 up": {"--ephemeral": "--e", "--host": "--ho", "--join": "--j"},

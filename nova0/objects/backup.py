@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Annotated, Literal
 
 import msgspec
@@ -19,10 +20,19 @@ ROOT_DEVICE = "vda"  # A volume's capture uses this name, too.
 MAX_CHUNK_BYTES = 2 << 20
 MAX_EXTENTS = 4096
 MAX_DISK_BYTES = 1 << 46
+MARKER, MANIFESTS, DAMAGED_SUFFIX = "repository.json", "backups", ".damaged"
+# These patterns match a repository's folders and files. A block's name can also be that of a temporary or damaged copy.
+REPOSITORY_FOLDER = r"backups|blocks/[0-9a-f]{2}"
+REPOSITORY_FILE = r"repository\.json|backups/[0-9]{6}-[0-9A-Za-z_.-]{1,100}|blocks/[0-9a-f]{2}/[0-9A-Za-z_.]{64,100}"
 
 DiskFormat = Literal["raw", "qcow2", "root-tar"]
 DiskSize = Annotated[int, Meta(ge=0, le=MAX_DISK_BYTES)]
 BitmapName = Annotated[str, Meta(pattern=r"\A(?:nova0-[0-9a-f]{8}-[0-9a-f]{16})?\Z")]  # nova0-REPOSITORY-RANDOM
+
+
+def is_excluded(metadata: Mapping[str, str]) -> bool:
+    """Return whether a server's metadata keep its disks out of the backups of the whole cloud."""
+    return metadata.get(BACKUP_PROPERTY, "").lower() in ("false", "no", "off", "0")
 
 
 class Bitmaps(msgspec.Struct, frozen=True, kw_only=True):

@@ -3,24 +3,22 @@
 from __future__ import annotations
 
 import re
-from datetime import UTC, date, datetime, time, timedelta, tzinfo
+from datetime import date, datetime, time, timedelta, tzinfo
 from zoneinfo import ZoneInfo
 
-TIME_PATTERN = r"^(?:[01][0-9]|2[0-3]):[0-5][0-9]$"
+TIME_PATTERN = r"(?:[01][0-9]|2[0-3]):[0-5][0-9]"  # With a maximum length of 5, it needs no anchors.
 MAX_ZONE_LENGTH = 64
 SUNDAY = 6
 
 
 def zone(name: str) -> tzinfo:
     """Return the time zone with this IANA name, or raise ValueError."""
-    if name == "UTC":  # It needs no time zone database.
-        return UTC
     try:
         if len(name) <= MAX_ZONE_LENGTH and re.fullmatch(r"[\w+-]+(?:/[\w+-]+){0,2}", name, re.ASCII):
             return ZoneInfo(name)
     except (KeyError, ValueError, OSError):
         pass
-    raise ValueError("the time zone is unknown: use a name such as Europe/Berlin, and install the package tzdata")
+    raise ValueError("the time zone is unknown: use a name such as Europe/Berlin")
 
 
 class Schedule:

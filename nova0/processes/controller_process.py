@@ -10,6 +10,7 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
 
+from nova0.agents.backups import BackupsAgent
 from nova0.agents.capture import CaptureAgent
 from nova0.agents.conductor import ConductorAgent
 from nova0.agents.health import HealthAgent
@@ -25,7 +26,8 @@ from nova0.controller.api.application import WsgiApp
 from nova0.controller.api.guest_requests import GuestRequests
 from nova0.controller.api.http import server
 from nova0.controller.assembly import Controller
-from nova0.controller.compute import backup_health
+from nova0.controller.backups import health as backup_health
+from nova0.controller.backups.runner import Runner
 from nova0.controller.compute.flavors import seed_flavors
 from nova0.controller.data_files import pins
 from nova0.controller.db import facts, witness
@@ -47,6 +49,7 @@ from nova0.processes.api_workers.shared import Settings
 from nova0.processes.tls_agents import CertificateAgent, TlsAgent
 from nova0.replica import keys
 from nova0.rpcapi.compute import ComputeAPI
+from nova0.rpcapi.replication import ReplicaAPI
 from nova0.rpcapi.volume import VolumeAPI
 from nova0.system import paths
 
@@ -103,6 +106,8 @@ class ControllerProcess:
             self.node.this.counts.listener_families = self.controller.metrics.server_families
         stubs = partial(self.node.stub, ComputeAPI), partial(self.node.stub, VolumeAPI)
         self.node.serve_locally(CaptureAgent(StoreCatalog(self.controller.context), *stubs))
+        self.node.serve_locally(BackupsAgent(self.controller.services, partial(self.node.stub, ReplicaAPI)))
+        self._backups = Runner(self.controller.services, self.node.tasks)
         self.node.lead(store_facts.store_id, self.store.commit_mark, self._epoch)
         if node is None:
             self.mesh_proxy.redundancy = lambda: Redundancy(standby=self._standby.status() if self._standby else None)
@@ -161,6 +166,7 @@ class ControllerProcess:
         self.controller.start()
         self._renewer.start()
         self._monitor.start()
+        self._backups.start()
         if self.pool:
             self.pool.start()
         if self._standby:
@@ -178,6 +184,7 @@ class ControllerProcess:
 
     def stop(self) -> None:
         self._monitor.stop()
+        self._backups.stop()
         self._addons.stop()
         self._renewer.stop()
         if self._standby:

@@ -11,6 +11,7 @@ from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import CONTROLLER, LONG, MEMBER, NORMAL, SELF, SHORT, Surface, call
 from nova0.objects.fields import PortNumber, Text, Word
 from nova0.objects.redundancy import DataFile, Inheritance, KeyFile, Shard, StoreCopy, Timestamp
+from nova0.rpcapi.backup_files import BackupFilesAPI
 
 BLOCK_BYTES = 16 << 10
 MAX_BLOCKS = 1 << 18  # This limits a standby's database to 4 GiB.
@@ -36,8 +37,8 @@ class DataFilesAPI(Surface):
         """Remove the copies of deleted files."""
 
 
-class ReplicaAPI(DataFilesAPI):
-    """Every member serves this topic, so that it can become the warm standby. No call returns a part of the copy."""
+class ReplicaAPI(DataFilesAPI, BackupFilesAPI):
+    """Every member serves this topic, so that it can become the warm standby. No call returns a part of that copy."""
 
     topic = "replica"
     served_by = MEMBER

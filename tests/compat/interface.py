@@ -77,7 +77,10 @@ def _is_compatible(key: str, before: Any, after: Any) -> bool:
     """Return whether a property may change like this. An absent property is None."""
     if before == after:
         return True
-    if key in ("required", "abstract", "taken"):  # Obligations of the user may only shrink.
+    if key == "required":  # A required choice, written as "a or b", may gain alternatives.
+        earlier = [set(one.split(" or ")) for one in before or ()]
+        return all(any(choice <= set(one.split(" or ")) for choice in earlier) for one in after or ())
+    if key in ("abstract", "taken"):  # Obligations of the user may only shrink.
         return set(after or ()) <= set(before or ())
     if key in ("bases", "allow"):
         return set(before or ()) <= set(after or ())

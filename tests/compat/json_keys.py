@@ -37,6 +37,8 @@ DATA_KEYS = {
     "agents describe": ["", ".*[].arguments", ".*[].units"],
     "backup-plan": ["[].last_runs"],
     "backup-plan add": [".last_runs"],
+    "backup-plan set": [".last_runs"],
+    "backup-plan show": [".last_runs"],
     "call": [""],
     "launch": [".stages"],
     "manage db archive": [".removed"],
@@ -347,6 +349,10 @@ def _volumes(cli: Scenario) -> None:
         backup-plan
         usage --all
     """)
+    [own], whole = cli.json("backup-plan"), cli.json("backup-plan add --all --to nightly --encrypt --test-every 0")
+    for plan in (own["id"], whole["id"]):
+        cli.each(f"backup-plan run {plan}\nbackup-plan set {plan} --keep 2\nbackup-plan show {plan}")
+    cli.each("backup-plan\nbackup-plan restore web --list\nbackup-plan restore web --yes")
 
 
 def _administration(cli: Scenario) -> None:

@@ -75,6 +75,12 @@ def test_change_of_a_command(before: dict[str, Any], after: dict[str, Any], expe
     verify(command(before), command(after), expected)
 
 
+def test_a_required_choice_may_gain_an_alternative_but_not_lose_one() -> None:
+    two, three = ([("command nova0 launch", {"required": [choice]})] for choice in ("a or b", "a or b or c"))
+    verify(two, three, "")
+    verify(three, two, "required changed")
+
+
 def test_renamed_command() -> None:
     verify(command({}), command({}, "boot"), "command nova0 launch: it was removed")
 

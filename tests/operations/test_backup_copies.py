@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from nova0.cli.backups import copies as client_copies
 from nova0.cli.backups import restoring, staging_area
 from nova0.cli.backups.boot_test import Outcome, boot_test
+from nova0.cli.backups.repository import block_name
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
 from nova0.controller.data_files import staging
@@ -229,7 +230,7 @@ def test_obstacles_are_not_tested_and_damage_fails(world, backups, monkeypatch):
         not_tested("could not be restored and started")
     world.only()
     not_tested("no host has capacity")
-    backups.block_path(manifest.servers[server].disks["vda"].blocks[0]).write_bytes(b"flipped")
+    backups.storage.write(block_name(manifest.servers[server].disks["vda"].blocks[0]), b"flipped")
     assert outcome_of(world, backups, server).result == "failed" and everything(world) == before
 
 

@@ -63,7 +63,8 @@ def test_what_is_imported_is_declared_and_what_is_declared_is_imported():
     with_others |= {"rados", "rbd"}  # come with Ceph, for the system's Python
     extras = ("libvirt", "large", "plot", "postgresql", "fixture", "s3", "redfish", "vmware")
     assert foreign - declared(*extras) - with_others == set()
-    assert declared(*extras) - foreign == {"pyasn1"}  # setup.py only limits its version, for ldap3.
+    # setup.py only limits the version of pyasn1, for ldap3. The module zoneinfo imports tzdata.
+    assert declared(*extras) - foreign == {"pyasn1", "tzdata"}
 
 
 def test_the_scripts_install_what_drivers_and_networks_need():

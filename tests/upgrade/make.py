@@ -42,6 +42,9 @@ BY_HAND = (
     "weight_offset, error, changed_at, reported_sites, created_at) "
     "VALUES ('away', 'away', 'https://127.0.0.1:9', 'away', '', 0, '', 0, 0, 'it is unreachable', 1.5, '[]', 1.5)",
     "INSERT INTO alert_destination VALUES ('muted', 'muted', 'https', 'sealed with a lost key', 0, 4e9, 1.5)",
+    "INSERT INTO cloud_backup_plan VALUES ('paused', '/away', '00000000', 0, 'sealed', '', '{}', 1, 1.5, 0, 1.5)",
+    "INSERT INTO backup_job VALUES (1, 'done', 'paused', 'backup', 'request', NULL, 'done', '', 0, '{}', 1.5, 1.5, 0)",
+    "INSERT INTO restore_point VALUES ('old', 'paused', '000001', 1.5, 'gone', 'gone', '[]', 'not tested', '', NULL)",
     "INSERT INTO cell_copy (cell, kind, id, project_id, version) VALUES ('away', 'project', 'gone', 'gone', '')",
 )
 

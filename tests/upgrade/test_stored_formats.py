@@ -76,8 +76,13 @@ def test_a_backup_of_a_store_before_its_migration_keeps_the_old_schema(tmp_path:
     assert manifest.images and manifest.rows
 
 
-def test_a_backup_repository_of_format_1_is_read():
-    repository = Repository(Path(__file__).with_name("backup-format-1"))
+@pytest.mark.parametrize(
+    ("number", "key"),
+    [(1, ""), (2, "YSOR-6ZRO-VWQU-PDFP-S6PZ-MZY7-YXWN-ZNUJ-RHA7-EFB6-4FL2-RXDM-BTDD-XBWG")],
+    ids=["plain", "encrypted"],
+)
+def test_a_backup_repository_of_each_format_is_read(number, key):
+    repository = Repository(Path(__file__).with_name(f"backup-format-{number}"), key)
     manifest = repository.manifest(repository.names()[0])
     [(uuid, server)], [volume] = manifest.servers.items(), manifest.volumes.values()
     assert [extent.data for extent in repository.extents(server.disks["vda"])] == [f"{uuid} web".encode()]

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import argparse
-from contextlib import suppress
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, TextIO
 
 from nova0.cli import asking
-from nova0.cli.backups import maintenance
+from nova0.cli.backups import maintenance, saving
 from nova0.cli.backups.client import Client
+from nova0.cli.backups.destinations import Opener
 from nova0.cli.backups.repository import Repository
 from nova0.cli.backups.restoring import DiskRestore
-from nova0.cli.backups.saving import Backup
 from nova0.cli.cluster import controllers
 from nova0.cli.failure import Failure
 from nova0.cli.machine import mesh_door, settings
@@ -25,17 +27,13 @@ from nova0.objects.backup import Item
 
 def backup(args: argparse.Namespace) -> int:
     """Save, verify, prune and list, as far as requested and in this order. Return 1 if data is missing or damaged."""
-    path, progress = Path(args.file).absolute(), Progress(args.json)
-    result: dict[str, Any] = {"directory": path}
+    opener, progress = Opener(args, args.file), Progress(args.json)
+    result: dict[str, Any] = {"directory": (path := str(opener.destination))}
     lines: list[str] = []
     try:
+        repository = _save(args, opener, progress, result) if args.all else opener.open()
         if args.all:
-            result |= _save(args, path, progress)
-            contents = f"{counted(len(result['servers']), 'server')}, {counted(len(result['volumes']), 'volume')}"
-            sizes = f"{result['read_bytes'] / 1e6:.1f} MB read from disks, {result['written_bytes'] / 1e6:.1f} MB added"
-            lines += [f"backup {result['name']}: the controller, {contents}; {sizes}", *result["notes"]]
-            lines += [f"NOT SAVED: {line}" for line in result["failed"]]
-        repository = Repository(path)
+            lines += [saving.describe(result), *result["notes"], *(f"NOT SAVED: {line}" for line in result["failed"])]
         if args.verify:
             result["damaged"] = maintenance.verify(repository, progress)
             lines += result["damaged"] or [f"verified {counted(len(repository.names()), 'backup')}: no damage"]
@@ -59,40 +57,60 @@ def backup(args: argparse.Namespace) -> int:
     return 1 if result.get("failed") or result.get("damaged") else 0
 
 
-def _save(args: argparse.Namespace, path: Path, progress: Progress) -> dict[str, Any]:
-    state_path = settings.state_path(args)
-    access.own(state_path)
+def _save(args: argparse.Namespace, opener: Opener, progress: Progress, result: dict[str, Any]) -> Repository:
+    with controller(args) as client:
+        state_path = settings.state_path(args)
+        repository = opener.create(cluster_of(state_path), args.encrypt or None)
+        if opener.new_key:
+            result["recovery_key"] = opener.new_key
+            show_recovery_key(opener.new_key, sys.stderr if args.json else sys.stdout)
+        result |= saving.save(client, repository, state_path, progress, images=not args.no_images)
+    return repository
+
+
+@contextmanager
+def controller(args: argparse.Namespace) -> Iterator[Client]:
+    """Connect to this machine's controller. Raise Failure unless it is the leader and the user is root or its owner."""
+    access.own(state_path := settings.state_path(args))
     controllers.require_leader(args, state_path)
     with mesh_door.local_node(args, ("controller",)) as node:
-        repository = Repository.create(path, _cluster(state_path))
-        with repository.locked():
-            saving = Backup(Client(node), repository, progress)
-            saving.save_disks()
-            notes = saving.notes + saving.save_controller(state_path, images=not args.no_images)
-            summary = maintenance.summary(repository, repository.add(saving.manifest))
-    return summary | {"notes": notes, "read_bytes": saving.read_bytes, "written_bytes": repository.written_bytes}
+        yield Client(node)
+
+
+@contextmanager
+def connected(args: argparse.Namespace) -> Iterator[tuple[Client, Repository, Path, Progress]]:
+    """Open the repository in `args.file`, and connect to the controller of its cloud on this machine."""
+    repository, progress = Opener(args, args.file).open(), Progress(args.json)
+    with controller(args) as client:
+        repository.require_cluster(cluster_of(state_path := settings.state_path(args)))
+        try:
+            yield client, repository, state_path, progress
+        finally:
+            progress.end()
+
+
+def show_recovery_key(key: str, stream: TextIO) -> None:
+    print(
+        f"\nRecovery key: {key}\n\nStore this key now, away from this cloud. It is not shown again.\n"
+        "Without it, these backups are useless: nobody can restore them if the controller is lost.\n",
+        file=stream,
+        flush=True,
+    )
 
 
 def restore_disks(args: argparse.Namespace) -> int:
     """Restore one server, one volume, or all that are lost. Return 1 if any of them failed."""
-    state_path, repository, progress = settings.state_path(args), Repository(Path(args.file)), Progress(args.json)
-    access.own(state_path)
-    repository.require_cluster(_cluster(state_path))
-    controllers.require_leader(args, state_path)
-    with mesh_door.local_node(args, ("controller",)) as node:
-        restore = DiskRestore(Client(node), repository, state_path, progress)
-        try:
-            if args.disks:
-                restore.everything(args.backup)
-            else:
-                restore.one(
-                    args.backup,
-                    "server" if args.volume is None else "volume",
-                    args.server or args.volume or "",
-                    partial(asking.confirm, yes=args.yes) if args.replace else None,
-                )
-        finally:
-            progress.end()
+    with connected(args) as opened:
+        restore = DiskRestore(*opened)
+        if args.disks:
+            restore.everything(args.backup)
+        else:
+            restore.one(
+                args.backup,
+                "server" if args.volume is None else "volume",
+                args.server or args.volume or "",
+                partial(asking.confirm, yes=args.yes) if args.replace else None,
+            )
     if args.json:
         show_json({"restored": restore.results})
     elif not restore.results:
@@ -106,11 +124,11 @@ def restore_disks(args: argparse.Namespace) -> int:
 def current_items(args: argparse.Namespace, repository: Repository) -> list[Item]:
     """Return the servers and volumes of the repository's cloud, or nothing unless its controller runs here."""
     with suppress(Failure, MeshError, OSError):
-        repository.require_cluster(_cluster(settings.state_path(args)))
+        repository.require_cluster(cluster_of(settings.state_path(args)))
         with mesh_door.local_node(args, ("controller",)) as node:
             return list(Client(node).ask("recovery.items", list[Item]))
     return []
 
 
-def _cluster(state_path: Path) -> str:
+def cluster_of(state_path: Path) -> str:
     return (state_path / "mesh/root.pub").read_bytes().hex()

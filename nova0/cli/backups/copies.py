@@ -14,7 +14,8 @@ from msgspec.structs import replace
 
 from nova0.cli.backups import disk_files, staging_area
 from nova0.cli.backups.client import Client
-from nova0.cli.backups.repository import BLOCK_BYTES, Blob, Manifest, Repository, ServerBackup, VolumeBackup
+from nova0.cli.backups.manifest import Blob, Manifest, ServerBackup, VolumeBackup
+from nova0.cli.backups.repository import BLOCK_BYTES, Repository
 from nova0.cli.failure import Failure
 from nova0.controller.data_files import staging
 from nova0.disk_image.layout import ROOT_TAR

@@ -3,25 +3,18 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Iterator
-from contextlib import contextmanager
-from pathlib import Path
 
 from nova0.cli.backups.boot_test import TIMEOUT_S, boot_test
-from nova0.cli.backups.client import Client
-from nova0.cli.backups.repository import Repository
+from nova0.cli.backups.commands import connected
 from nova0.cli.backups.restoring import DiskRestore, select
-from nova0.cli.cluster import controllers
-from nova0.cli.machine import mesh_door, settings
-from nova0.cli.output import Progress, say, show_json
-from nova0.cli.store import access
+from nova0.cli.output import say, show_json
 from nova0.objects.backup import ROOT_DEVICE, Item
 
 
 def restore_copy(args: argparse.Namespace) -> int:
     """Restore a server, a volume or one disk of a server under a new name. Return 1 if that failed."""
     is_server = args.volume is None and args.device is None
-    with _connected(args) as (client, repository, state_path, progress):
+    with connected(args) as (client, repository, state_path, progress):
         restore = DiskRestore(client, repository, state_path, progress)
         if is_server:
             restore.copy(args.backup, args.server, args.new_name)
@@ -46,7 +39,7 @@ def restore_copy(args: argparse.Namespace) -> int:
 def run_boot_tests(args: argparse.Namespace) -> int:
     """Test one server, or all servers of a backup one after another. Return 1 if any of them failed."""
     results = []
-    with _connected(args) as (client, repository, state_path, progress):
+    with connected(args) as (client, repository, state_path, progress):
         if args.server is None:
             backup = repository.up_to(args.backup)[0]
             servers = [one for one in repository.manifest(backup).items() if one.kind == "server"]
@@ -64,17 +57,3 @@ def run_boot_tests(args: argparse.Namespace) -> int:
         for result in results:
             say(f"server {result['name']}: {result['result'].replace('failed', 'FAILED')}: {result['detail']}")
     return 1 if any(result["result"] == "failed" for result in results) else 0
-
-
-@contextmanager
-def _connected(args: argparse.Namespace) -> Iterator[tuple[Client, Repository, Path, Progress]]:
-    """Open the repository, and connect to the controller of its cloud on this machine."""
-    state_path, repository, progress = settings.state_path(args), Repository(Path(args.file)), Progress(args.json)
-    access.own(state_path)
-    repository.require_cluster((state_path / "mesh/root.pub").read_bytes().hex())
-    controllers.require_leader(args, state_path)
-    with mesh_door.local_node(args, ("controller",)) as node:
-        try:
-            yield Client(node), repository, state_path, progress
-        finally:
-            progress.end()

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Collection
 from contextlib import suppress
-from functools import cache
 from typing import Any
 from uuid import UUID
 
-from nova0.cli.backups.repository import Damaged, Repository
+from nova0.cli.backups import retention
+from nova0.cli.backups.manifest import Manifest
+from nova0.cli.backups.repository import Damaged, Repository, block_name, in_parallel
+from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
-from nova0.system import atomic_file
+from nova0.objects.backup_plan import Settings
 
 
 def summary(repository: Repository, name: str) -> dict[str, Any]:
@@ -31,22 +34,21 @@ def verify(repository: Repository, progress: Progress) -> list[str]:
     A corrupt block is renamed, so that the next backup reads that data from the disk again.
     """
 
-    @cache
-    def is_intact(digest: str) -> bool:
-        try:
-            repository.read_block(digest)
-        except Damaged:
-            with suppress(OSError):  # The file is missing, or the medium is read-only.
-                atomic_file.move(repository.block_path(digest), repository.block_path(digest).with_suffix(".damaged"))
-            return False
-        return True
+    def check(id: str) -> tuple[str, bool]:
+        for _ in range(2):  # The first error may come from the transfer.
+            with suppress(Damaged):
+                return id, bool(repository.read_block(id))
+        with suppress(OSError):  # The file is missing, or the medium is read-only.
+            repository.storage.set_aside(block_name(id))
+        return id, False
 
-    problems = []
+    problems, is_intact = [], dict[str, bool]()
     for name in repository.up_to(None):
         try:
             for what, blob in repository.manifest(name).blobs():
                 progress.stage(f"verify {name}", what)
-                if damaged := sum(not is_intact(digest) for digest in blob.blocks.values()):
+                is_intact.update(in_parallel(check, set(blob.blocks.values()).difference(is_intact)))
+                if damaged := sum(not is_intact[id] for id in blob.blocks.values()):
                     problems.append(f"{name}: {what}: {damaged} of {len(blob.blocks)} blocks are missing or damaged")
         except Damaged as error:
             problems.append(str(error))
@@ -54,33 +56,62 @@ def verify(repository: Repository, progress: Progress) -> list[str]:
 
 
 def prune(repository: Repository, keep: int) -> tuple[list[str], int]:
-    """Delete all but the newest `keep` backups, and return the deleted names and the freed bytes.
-
-    An older backup stays if it has the last copy of a server or volume that a kept backup failed to save.
-    """
-    used, failed, obsolete = set[str](), set[str](), []
+    """Delete all but the newest `keep` backups, and return the deleted names and the freed bytes."""
     with repository.locked():
-        for number, name in enumerate(repository.names()):
-            manifest = repository.manifest(name)
-            saved = (
-                {item.id for item in manifest.items()}
-                | set(manifest.images)
-                | {str(UUID(id)) for id in manifest.objects}
-            )
-            if number >= keep and failed.isdisjoint(saved):
-                obsolete.append(name)
-                continue
-            if number < keep and not repository.has_all(blob for _, blob in manifest.blobs()):
+        names = repository.names()
+        for name in names[:keep]:
+            if not _is_intact(repository, repository.manifest(name)):
                 raise Damaged(f"backup {name} lacks blocks, so nothing was pruned: see `nova0 backup --verify`")
-            failed = (failed - saved) | set(manifest.failed if number < keep else ())
-            used.update(digest for _, blob in manifest.blobs() for digest in blob.blocks.values())
-        for name in obsolete:
-            repository.manifest_path(name).unlink()
-        if obsolete:
-            atomic_file.sync_folder(repository.manifest_path(obsolete[0]).parent)
-        freed = 0
-        for file in (repository.path / "blocks").glob("??/*"):
-            if file.name not in used and file.is_file():
-                freed += file.stat().st_size
-                file.unlink()
-    return obsolete, freed
+        return _delete_others(repository, names, names[:keep])
+
+
+def rotate(repository: Repository, settings: Settings) -> tuple[list[str], list[str]]:
+    """Apply a plan's retention. Return the deleted backups, and those that stay because of their future date."""
+    with repository.locked():
+        names, now = repository.names(), time.time()
+        manifests = ((name, repository.manifest(name)) for name in names)
+        dated = [retention.Dated(name, one.made_at, _is_intact(repository, one)) for name, one in manifests]
+        return _delete_others(repository, names, retention.kept(dated, settings, now))[0], retention.future(dated, now)
+
+
+def remove(repository: Repository, name: str) -> int | None:
+    """Delete one backup, even a damaged one. Return the freed bytes, or None if another manifest is unreadable."""
+    with repository.locked():
+        repository.storage.delete(repository.manifest_file(repository.up_to(name)[0]))
+    with suppress(Damaged):
+        return delete_unused_blocks(repository)
+    return None
+
+
+def delete_unused_blocks(repository: Repository) -> int:
+    """Delete the blocks that no backup needs, such as those of a failed run, and return the freed bytes."""
+    with repository.locked():
+        names = repository.names()
+        return _delete_others(repository, names, names)[1]
+
+
+def _is_intact(repository: Repository, manifest: Manifest) -> bool:
+    return repository.has_all(blob for _, blob in manifest.blobs())
+
+
+def _delete_others(repository: Repository, names: list[str], kept: Collection[str]) -> tuple[list[str], int]:
+    """Also keep a backup that has the last copy of a server or volume that a kept one failed to save."""
+    used, failed, obsolete = set[str](), set[str](), []
+    for name in names:
+        manifest = repository.manifest(name)
+        saved = {item.id for item in manifest.items()} | set(manifest.images)
+        saved |= {str(UUID(id)) for id in manifest.objects}
+        if name not in kept and failed.isdisjoint(saved):
+            obsolete.append(name)
+            continue
+        failed = (failed - saved) | set(manifest.failed if name in kept else ())
+        used.update(id for _, blob in manifest.blobs() for id in blob.blocks.values())
+    for name in obsolete:
+        repository.storage.delete(repository.manifest_file(name))
+    unused: dict[str, int] = {}
+    for files in in_parallel(repository.storage.sizes, (f"blocks/{number:02x}" for number in range(256))):
+        unused |= {file: size for file, size in files.items() if file.rpartition("/")[2] not in used}
+    if not set(repository.names()) <= set(names):
+        raise Failure(f"another machine is writing to {repository.path}, so its unused blocks were not deleted")
+    list(in_parallel(repository.storage.delete, unused))
+    return obsolete, sum(unused.values())

@@ -1,133 +1,110 @@
-"""Stores backups in a directory, as manifests that refer to compressed blocks named by their SHA-256."""
+"""Stores backups as manifests that refer to shared blocks, which are named by their contents."""
 
 from __future__ import annotations
 
-import gzip
-import hashlib
+import hmac
 import secrets
 import time
-import zlib
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import contextmanager, nullcontext
+from itertools import groupby
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, NamedTuple, TypeVar
 
 import msgspec
 from msgspec import Meta
 
+from nova0.cli.backups import formats, recovery_key
+from nova0.cli.backups.manifest import Blob, Manifest
+from nova0.cli.backups.storage import Storage
 from nova0.cli.failure import Failure
-from nova0.objects.backup import BitmapName, DiskFormat, DiskSize, Extent, Item, SavedServer, SavedVolume
-from nova0.objects.devices import FirmwareState
-from nova0.objects.fields import Count, Instant, PathPart, Uuid
-from nova0.objects.redundancy import DataFile
-from nova0.objects.state_files import OBJECTS, directory_of
-from nova0.objects.volume import DeviceName
+from nova0.objects.backup import MANIFESTS, MARKER, Extent
+from nova0.replica.backup_directory import Directory
 from nova0.system import atomic_file
 
-FORMAT = 1
-MARKER = "repository.json"
-SUFFIX = ".json.gz"
+PLAIN, ENCRYPTED = 1, 2
 BLOCK_BYTES = 4 << 20
 MAX_MANIFEST_BYTES = 1 << 30
+MAX_MARKER_BYTES = 1 << 16
+MAX_CONCURRENT_BLOCKS = 4
 _ZEROS = bytes(BLOCK_BYTES)
+T = TypeVar("T")
+R = TypeVar("R")
 
 
-class Marker(msgspec.Struct):
+class Marker(msgspec.Struct, omit_defaults=True):
     format: int
     id: Annotated[str, Meta(pattern=r"\A[0-9a-f]{8}\Z")]
     cluster: str
-
-
-class Blob(msgspec.Struct):
-    """The contents of a disk or a file. A block that is not listed consists of zeros."""
-
-    size: DiskSize
-    blocks: dict[Count, Annotated[str, Meta(pattern=r"\A[0-9a-f]{64}\Z")]]
-
-
-class ServerBackup(msgspec.Struct, kw_only=True):
-    saved: SavedServer
-    disks: dict[DeviceName, Blob]
-    disk_format: DiskFormat
-    firmware: FirmwareState
-    bitmap: BitmapName
-
-
-class VolumeBackup(msgspec.Struct, kw_only=True):
-    saved: SavedVolume
-    disk: Blob
-    bitmap: BitmapName
-
-
-class Manifest(msgspec.Struct, kw_only=True):
-    """One backup. `controller` is the tar file of `nova0 backup --no-images`. `failed` has a reason for each ID."""
-
-    made_at: Instant
-    controller: Blob
-    images: dict[PathPart, Blob] = {}
-    servers: dict[Uuid, ServerBackup] = {}
-    volumes: dict[Uuid, VolumeBackup] = {}
-    failed: dict[Uuid, str] = {}
-    objects: dict[Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]{32}\Z")], Blob] = {}  # These are S3's data files.
-    files: dict[DataFile, Blob] = {}  # These are the data files of all later services.
-
-    def data_files(self) -> dict[str, Blob]:
-        """Return `objects` and `files` by their names in the state directory."""
-        return {f"{OBJECTS.path}/{id[:2]}/{id}": blob for id, blob in self.objects.items()} | self.files
-
-    def add_file(self, name: str, blob: Blob) -> None:
-        """Record a data file in the section where earlier releases look for it."""
-        if directory_of(name) is OBJECTS:
-            self.objects[Path(name).name] = blob
-        else:
-            self.files[name] = blob
-
-    def blobs(self) -> Iterator[tuple[str, Blob]]:
-        """Yield everything that has blocks, each with a description."""
-        yield "the controller", self.controller
-        yield from ((f"image {id}", blob) for id, blob in self.images.items())
-        yield from ((f"the data file {name}", blob) for name, blob in self.data_files().items())
-        for server in self.servers.values():
-            yield from ((f"server {server.saved.instance.name} {name}", blob) for name, blob in server.disks.items())
-        yield from ((f"volume {one.saved.label.name or id}", one.disk) for id, one in self.volumes.items())
-
-    def items(self) -> list[Item]:
-        """Return the servers and volumes in the backup."""
-        return [
-            *(Item(kind="server", id=id, name=one.saved.instance.name) for id, one in self.servers.items()),
-            *(Item(kind="volume", id=id, name=one.saved.label.name) for id, one in self.volumes.items()),
-        ]
+    key_check: Annotated[str, Meta(pattern=r"\A[0-9a-f]*\Z")] = ""
 
 
 class Damaged(Failure):
     """A block or a manifest is missing or corrupt."""
 
 
-class Repository:
-    """An existing backup directory. Methods raise Failure or OSError."""
+class _Part(NamedTuple):
+    """The share of an extent in one block. Empty `data` stands for zeros."""
 
-    def __init__(self, path: Path) -> None:
-        self.path, self.written_bytes = path, 0
-        try:
-            self.marker = msgspec.json.decode((path / MARKER).read_bytes(), type=Marker)
-        except (FileNotFoundError, NotADirectoryError):
-            raise Failure(f"{path} is not a directory that `nova0 backup --all` has written") from None
-        except msgspec.DecodeError as error:
-            raise Failure(f"{path / MARKER} is damaged: {error}") from None
-        if self.marker.format != FORMAT:
-            raise Failure(f"{path} was written by a newer release of nova0: upgrade this machine")
+    block: int
+    start: int
+    length: int
+    data: bytes
+
+
+def read_marker(storage: Storage) -> Marker | None:
+    """Return None if there is no repository. Raise Failure or OSError."""
+    if (text := storage.read(MARKER, MAX_MARKER_BYTES)) is None:
+        return None
+    try:
+        marker = msgspec.json.decode(text, type=Marker)
+    except (msgspec.DecodeError, RecursionError, UnicodeDecodeError) as error:
+        raise Failure(f"{storage}/{MARKER} is damaged: {error}") from None
+    if marker.format not in (PLAIN, ENCRYPTED):
+        raise Failure(f"{storage} was written by a newer release of nova0: upgrade this machine")
+    return marker
+
+
+def block_name(id: str) -> str:
+    return f"blocks/{id[:2]}/{id}"
+
+
+class Repository:
+    """An existing repository. Methods raise Failure or OSError.
+
+    A remote repository is locked through a file in `lock_dir`, so that only one command of this machine writes to it.
+    """
+
+    def __init__(self, place: Path | Storage, key: str = "", lock_dir: Path | None = None) -> None:
+        self.storage = storage = Directory(place) if isinstance(place, Path) else place
+        self.path = storage.path if isinstance(storage, Directory) else str(storage)
+        self.key, self.written_bytes = key, 0
+        if (marker := read_marker(storage)) is None:
+            raise Failure(f"{self.path} is not a directory that `nova0 backup --all` has written")
+        self.marker, self._format = marker, self._format_of(marker)
+        remote_lock = lock_dir and lock_dir / f"backup-{marker.id}.lock"
+        self._lock_file = self.path / "lock" if isinstance(self.path, Path) else remote_lock
 
     @classmethod
-    def create(cls, path: Path, cluster: str) -> Repository:
-        """Open the repository of this cluster, and create it if the directory is empty or missing."""
-        if not path.parent.is_dir() or (path.exists() and not path.is_dir()):
-            raise Failure(f"{path} cannot be used: name a directory whose parent exists")
-        path.mkdir(mode=0o700, exist_ok=True)
-        if not (path / MARKER).exists():
-            if any(one.name != "lost+found" and not one.name.startswith(".") for one in path.iterdir()):
-                raise Failure(f"{path} contains other files: name an empty or a new directory")
-            atomic_file.create(path / MARKER, msgspec.json.encode(Marker(FORMAT, secrets.token_hex(4), cluster)))
-        repository = cls(path)
+    def create(
+        cls, place: Path | Storage, cluster: str, key: str = "", lock_dir: Path | None = None, *, replace: bool = False
+    ) -> Repository:
+        """Open the repository of this cluster, and create it if the place is empty. A key makes it an encrypted one.
+
+        `replace` is for a repository without backups, whose key is unknown.
+        """
+        storage = Directory(place) if isinstance(place, Path) else place
+        try:
+            storage.prepare()
+        except OSError as error:
+            raise Failure(str(error)) from None
+        if replace or read_marker(storage) is None:
+            id = secrets.token_hex(4)
+            check = formats.Encrypted(recovery_key.secret(key), id, cluster).key_check if key else ""
+            storage.write(MARKER, msgspec.json.encode(Marker(ENCRYPTED if key else PLAIN, id, cluster, check)))
+        repository = cls(storage, key, lock_dir)
         repository.require_cluster(cluster)
         return repository
 
@@ -139,9 +116,10 @@ class Repository:
     @contextmanager
     def locked(self) -> Iterator[None]:
         """Exclude other commands that write to the repository."""
-        with atomic_file.locked(self.path / "lock") as held:
+        with atomic_file.locked(self._lock_file) if self._lock_file else nullcontext(True) as held:
             if not held:
                 raise Failure(f"another backup or prune is writing to {self.path}: wait until it has ended")
+            self.storage.refresh()
             yield
 
     def new_bitmap(self) -> str:
@@ -150,8 +128,8 @@ class Repository:
 
     def names(self) -> list[str]:
         """Return the names of all backups, newest first. They start with a number, because clocks can be wrong."""
-        files = (self.path / "backups").glob(f"{'[0-9]' * 6}-*{SUFFIX}")
-        return sorted((file.name.removesuffix(SUFFIX) for file in files), reverse=True)
+        suffix, files = self._format.manifest_suffix, self.storage.sizes(MANIFESTS)
+        return sorted((Path(one).name.removesuffix(suffix) for one in files if one.endswith(suffix)), reverse=True)
 
     def up_to(self, name: str | None) -> list[str]:
         """Return the named backup and all older ones, newest first. None stands for the newest."""
@@ -160,72 +138,71 @@ class Repository:
             raise Failure(f"{self.path} has no backup{f' {name}' if name else ''}: see `nova0 backup --list`")
         return names[names.index(name) :] if name else names
 
-    def manifest_path(self, name: str) -> Path:
-        return self.path / "backups" / f"{name}{SUFFIX}"
+    def manifest_file(self, name: str) -> str:
+        return f"{MANIFESTS}/{name}{self._format.manifest_suffix}"
 
     def manifest(self, name: str) -> Manifest:
         """Read a backup's manifest. Raise Damaged."""
         try:
-            with gzip.open(self.manifest_path(name)) as file:
-                text = bytearray()
-                while part := file.read(BLOCK_BYTES):
-                    text += part
-                    if len(text) > MAX_MANIFEST_BYTES:
-                        raise EOFError(f"it is larger than {MAX_MANIFEST_BYTES >> 20} MiB")
-            return msgspec.json.decode(text, type=Manifest)
-        except (gzip.BadGzipFile, EOFError, zlib.error, msgspec.DecodeError, RecursionError) as error:
+            return msgspec.json.decode(self._read(self.manifest_file(name), MAX_MANIFEST_BYTES), type=Manifest)
+        except (ValueError, msgspec.DecodeError, RecursionError) as error:
             raise Damaged(
-                f"{self.manifest_path(name)} is damaged ({error}): remove it, or use another backup"
+                f"{self.path}/{self.manifest_file(name)} is damaged ({error}): use another backup, and remove this one "
+                f"with `nova0 backup rm {self.path} {name}`"
             ) from None
 
     def add(self, manifest: Manifest) -> str:
         """Complete a backup by writing its manifest, and return its name."""
+        self.storage.refresh()
+        if not self.has_all(blob for _, blob in manifest.blobs()):
+            raise Damaged(f"blocks have disappeared from {self.path} during the backup, so it was not completed")
         number = max((int(name[:6]) for name in self.names()), default=0) + 1
         name = f"{number:06d}-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime(manifest.made_at))}"
-        if (self.path / "blocks").exists():
-            atomic_file.sync_folder(self.path / "blocks")
-        atomic_file.write(self.manifest_path(name), gzip.compress(msgspec.json.encode(manifest), 1))
-        atomic_file.sync_folder(self.path)
+        file = self.manifest_file(name)
+        self.storage.write(file, self._format.pack(file, msgspec.json.encode(manifest)))
         return name
-
-    def block_path(self, digest: str) -> Path:
-        return self.path / "blocks" / digest[:2] / digest
 
     def has_all(self, blobs: Iterable[Blob]) -> bool:
         """Return whether the files of all blocks exist, without reading them."""
-        return all(self.block_path(digest).exists() for blob in blobs for digest in blob.blocks.values())
+        return all(self.storage.exists(block_name(id)) for blob in blobs for id in blob.blocks.values())
 
-    def read_block(self, digest: str) -> bytes:
+    def read_block(self, id: str) -> bytes:
         """Return a verified block. Raise Damaged."""
         try:
-            with self.block_path(digest).open("rb") as file:
-                data = zlib.decompressobj().decompress(file.read(2 * BLOCK_BYTES), BLOCK_BYTES)
-        except (FileNotFoundError, zlib.error):
+            data = self._read(block_name(id), BLOCK_BYTES)
+        except ValueError:
             data = b""
-        if len(data) != BLOCK_BYTES or hashlib.sha256(data).hexdigest() != digest:
-            raise Damaged(f"{self.block_path(digest)} is missing or damaged: run `nova0 backup --verify {self.path}`")
-        return data
+        if len(data) != BLOCK_BYTES or self._format.block_id(data) != id:
+            raise Damaged(
+                f"{self.path}/{block_name(id)} is missing or damaged: run `nova0 backup --verify {self.path}`"
+            )
+        return bytes(data)
 
     def write(self, size: int, extents: Iterable[Extent], base: Blob | None = None) -> Blob:
         """Store `base` with the extents, which must be in ascending order, written over it."""
-        blob = Blob(size, dict(base.blocks) if base else {})
-        current, buffer = -1, bytearray()
-        for extent in extents:
-            offset, end = extent.offset, extent.offset + extent.length
-            while offset < end:
-                number, start = divmod(offset, BLOCK_BYTES)
-                length = min(end - offset, BLOCK_BYTES - start)
-                if length == BLOCK_BYTES and not extent.data:
-                    blob.blocks.pop(number, None)
-                else:
-                    if number != current:
-                        self._put(blob, current, buffer)
-                        current = number
-                        buffer = bytearray(self.read_block(blob.blocks[number]) if number in blob.blocks else _ZEROS)
-                    done = offset - extent.offset
-                    buffer[start : start + length] = extent.data[done : done + length] or bytes(length)
-                offset += length
-        self._put(blob, current, buffer)
+        before = base.blocks if base else {}
+
+        def store(parts: list[_Part]) -> tuple[int, str | None, int]:
+            number = parts[0].block
+            is_replaced = sum(part.length for part in parts) == BLOCK_BYTES
+            data = bytearray(_ZEROS if is_replaced or number not in before else self.read_block(before[number]))
+            for _, start, length, piece in parts:
+                data[start : start + length] = piece or bytes(length)
+            if data == _ZEROS:
+                return number, None, 0
+            if self.storage.exists(name := block_name(id := self._format.block_id(data))):
+                return number, id, 0
+            self.storage.write(name, packed := self._format.pack(name, data))
+            return number, id, len(packed)
+
+        blob = Blob(size, dict(before))
+        changes = (part for part in _parts(extents) if part.data or part.block in before)
+        for number, id, written in in_parallel(store, (list(one) for _, one in groupby(changes, lambda p: p.block))):
+            self.written_bytes += written
+            if id:
+                blob.blocks[number] = id
+            else:
+                blob.blocks.pop(number, None)
         return blob
 
     def write_file(self, path: Path) -> Blob:
@@ -236,16 +213,48 @@ class Repository:
 
     def extents(self, blob: Blob) -> Iterator[Extent]:
         """Yield the verified data of a blob. Raise Damaged."""
-        for number, digest in sorted(blob.blocks.items()):
-            data = self.read_block(digest)[: max(0, blob.size - number * BLOCK_BYTES)]
-            yield Extent(number * BLOCK_BYTES, len(data), data)
 
-    def _put(self, blob: Blob, number: int, data: bytearray) -> None:
-        if not data or data == _ZEROS:
-            blob.blocks.pop(number, None)
-            return
-        digest = blob.blocks[number] = hashlib.sha256(data).hexdigest()
-        if not self.block_path(digest).exists():
-            packed = zlib.compress(data, 1)
-            atomic_file.write(self.block_path(digest), packed)
-            self.written_bytes += len(packed)
+        def read(number: int) -> Extent:
+            data = self.read_block(blob.blocks[number])[: max(0, blob.size - number * BLOCK_BYTES)]
+            return Extent(number * BLOCK_BYTES, len(data), data)
+
+        return in_parallel(read, sorted(blob.blocks))
+
+    def _format_of(self, marker: Marker) -> formats.Format:
+        if marker.format == PLAIN and self.key:  # Whoever controls the destination must not get the data in the clear.
+            raise Failure(f"{self.path} is not encrypted, so a recovery key does not apply to it")
+        if marker.format == PLAIN:
+            return formats.Plain()
+        if not self.key:
+            raise Failure(f"{self.path} is encrypted: give its recovery key with --key-file")
+        encrypted = formats.Encrypted(recovery_key.secret(self.key), marker.id, marker.cluster)
+        if not hmac.compare_digest(encrypted.key_check, marker.key_check):
+            raise Failure(f"this recovery key does not open {self.path}: it belongs to another repository")
+        return encrypted
+
+    def _read(self, name: str, max_bytes: int) -> bytes | bytearray:
+        if (packed := self.storage.read(name, 2 * max_bytes)) is None:
+            raise ValueError("it is missing")
+        return self._format.unpack(name, packed, max_bytes)
+
+
+def in_parallel(function: Callable[[T], R], values: Iterable[T]) -> Iterator[R]:
+    """Yield the results in order. Only a few values are in progress at a time, which bounds the memory."""
+    with ThreadPoolExecutor(MAX_CONCURRENT_BLOCKS) as pool:
+        running: deque[Future[R]] = deque()
+        for value in values:
+            running.append(pool.submit(function, value))
+            if len(running) == MAX_CONCURRENT_BLOCKS:
+                yield running.popleft().result()
+        while running:
+            yield running.popleft().result()
+
+
+def _parts(extents: Iterable[Extent]) -> Iterator[_Part]:
+    for extent in extents:
+        done = 0
+        while done < extent.length:
+            block, start = divmod(extent.offset + done, BLOCK_BYTES)
+            length = min(extent.length - done, BLOCK_BYTES - start)
+            yield _Part(block, start, length, extent.data[done : done + length])
+            done += length

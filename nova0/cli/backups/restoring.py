@@ -13,7 +13,8 @@ from typing import Any
 from nova0.cli import terminal
 from nova0.cli.backups import copies, disk_files, staging_area
 from nova0.cli.backups.client import Client, find, title
-from nova0.cli.backups.repository import Blob, Manifest, Repository
+from nova0.cli.backups.manifest import Blob, Manifest
+from nova0.cli.backups.repository import Repository
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
 from nova0.controller.data_files import staging

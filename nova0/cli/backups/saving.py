@@ -10,21 +10,47 @@ from pathlib import Path
 from typing import Any
 from uuid import UUID
 
+from nova0.cli.backups import maintenance
 from nova0.cli.backups.client import Capture, Client, title
-from nova0.cli.backups.repository import Blob, Damaged, Manifest, Repository, ServerBackup, VolumeBackup
+from nova0.cli.backups.manifest import Blob, Manifest, ServerBackup, VolumeBackup
+from nova0.cli.backups.repository import Damaged, Repository
 from nova0.cli.failure import Failure
-from nova0.cli.output import Progress
+from nova0.cli.output import Progress, counted
 from nova0.cli.store import access
 from nova0.controller.data_files import audit, references
 from nova0.controller.db.migrations import runner
 from nova0.controller.image import storage
 from nova0.controller.recovery import archive
 from nova0.mesh.errors import MeshError
-from nova0.objects.backup import BACKUP_PROPERTY, ROOT_DEVICE, Bitmaps, Item, SavedServer, SavedVolume
+from nova0.objects.backup import BACKUP_PROPERTY, ROOT_DEVICE, Bitmaps, Item, SavedServer, SavedVolume, is_excluded
 from nova0.objects.devices import FirmwareState
 from nova0.objects.errors import CaptureInterrupted, NotSupported, Stale
+from nova0.system import atomic_file
 
 RETRY_DELAYS_S = (0, 5, 30)
+
+
+def save(client: Client, repository: Repository, state_path: Path, progress: Progress, images: bool) -> dict[str, Any]:
+    """Write a backup, and return its summary with `notes`, `read_bytes` and `written_bytes`."""
+    try:
+        with repository.locked():
+            backup = Backup(client, repository, progress)
+            backup.save_disks()
+            notes = backup.notes + backup.save_controller(state_path, images=images)
+            summary = maintenance.summary(repository, repository.add(backup.manifest))
+    except OSError as error:
+        if atomic_file.is_full(error) or getattr(error, "is_full", False):
+            with suppress(OSError, Failure):  # Others may need the space that this attempt has taken.
+                maintenance.delete_unused_blocks(repository)
+        raise
+    return summary | {"notes": notes, "read_bytes": backup.read_bytes, "written_bytes": repository.written_bytes}
+
+
+def describe(result: dict[str, Any]) -> str:
+    """Return one line about a result of `save`."""
+    contents = f"{counted(len(result['servers']), 'server')}, {counted(len(result['volumes']), 'volume')}"
+    sizes = f"{result['read_bytes'] / 1e6:.1f} MB read from disks, {result['written_bytes'] / 1e6:.1f} MB added"
+    return f"backup {result['name']}: the controller, {contents}; {sizes}"
 
 
 class Backup:
@@ -67,7 +93,11 @@ class Backup:
             return self._save_controller(state_path, images=images)
 
     def _save_controller(self, state_path: Path, *, images: bool) -> list[str]:
-        scratch = self._repository.path / "scratch"
+        place = self._repository.path
+        is_plain_directory = isinstance(place, Path) and not self._repository.key
+        scratch = (
+            Path(place, "scratch") if is_plain_directory else state_path / f"run/backup-{self._repository.marker.id}"
+        )
         shutil.rmtree(scratch, ignore_errors=True)
         scratch.mkdir(mode=0o700)
         self._progress.stage("controller")
@@ -131,7 +161,7 @@ class Backup:
         saved: SavedServer | None = self._client.ask("capture.server", SavedServer | None, id=item.id)
         if saved is None:
             return
-        if saved.instance.metadata.get(BACKUP_PROPERTY, "").lower() in ("false", "no", "off", "0"):
+        if is_excluded(saved.instance.metadata):
             self.notes.append(f"{title(item)} is left out, because it has the property {BACKUP_PROPERTY}=false")
             return
         ids = [

@@ -3,9 +3,9 @@
 Without options, the command writes the database, the keys and the images into one tar file, and reports what is not
 included. It replaces an earlier backup of that name, but no other file.
 
-With --all, it adds a backup to a directory, including the disks of all servers and volumes. Later backups read only
+With --all, it adds a backup to a repository, including the disks of all servers and volumes. Later backups read only
 changed blocks. The exit code is 1 if anything could not be saved. Every backup contains the cloud's keys and passwords,
-so keep it secret (docs/how-to/backup.md).
+so encrypt it or keep it secret. `nova0 backup-plan add --all` does this every night (docs/how-to/backup.md).
 
 Example:
     $ sudo nova0 backup --all /srv/backups --prune 7
@@ -15,19 +15,23 @@ Example:
 
 import argparse
 
+from nova0.cli.backups import options
+
 JSON = True
 _STAGES = {"copy": "copying the database", "check": "verifying the copy", "pack": "writing the archive"}
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "file", metavar="PATH", help="a tar file, or a directory when used with --all, --verify, --prune or --list"
+        "file", metavar="PATH", help=f"a tar file, or with --all, --verify, --prune or --list {options.DESTINATION}"
     )
     parser.add_argument("--all", action="store_true", help="also save the disks of all servers and volumes")
     parser.add_argument("--verify", action="store_true", help="check the data of all backups in the directory")
     parser.add_argument("--prune", metavar="N", type=int, help="delete all but the newest N backups")
     parser.add_argument("--list", action="store_true", help="list the backups in the directory")
     parser.add_argument("--no-images", action="store_true", help="exclude image data")
+    parser.add_argument("--encrypt", action="store_true", help="encrypt a new repository, as is the default in S3")
+    options.add_key_file(parser)
 
 
 def run(args: argparse.Namespace) -> int:
@@ -43,12 +47,16 @@ def run(args: argparse.Namespace) -> int:
 
     if args.prune is not None and args.prune < 1:
         raise Failure("--prune must keep at least 1 backup", code=2)
+    if args.encrypt and not args.all:
+        raise Failure("--encrypt needs --all: the tar file of the controller cannot be encrypted", code=2)
     if args.all or args.verify or args.prune or args.list:
         from nova0.cli.backups import commands
 
         if args.no_images and not args.all:
             raise Failure("--no-images applies only when a backup is written", code=2)
         return commands.backup(args)
+    if args.key_file:
+        raise Failure("--key-file needs --all, --verify, --prune or --list", code=2)
     state_path, file = settings.state_path(args), Path(args.file).absolute()
     location = access.own(state_path)
     if not (state_path / "mesh/signer.key").exists():

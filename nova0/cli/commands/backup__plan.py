@@ -1,9 +1,9 @@
-"""List scheduled backups of servers and volumes, with their last result.
+"""List the backup plans with their last result, and the servers that no plan protects.
 
-Server backups are images: list them with `nova0 image list` and restore one with `nova0 rebuild SERVER IMAGE`. For
-volumes, see `nova0 volume list --snapshots` or `nova0 volume backups`.
+An administrator also sees the plans for the whole cloud. `nova0 backup-plan show` has the details of a plan, and
+`nova0 backup-plan restore` returns a server to a backup of its own plan.
 
-If OS_CLOUD is not set, --all uses the `nova0-admin` credentials when this machine has them.
+If OS_CLOUD is not set, the `nova0-admin` credentials are used for those plans and for --all when this machine has them.
 
 Example:
     $ nova0 backup-plan
@@ -15,6 +15,7 @@ import argparse
 from typing import Any
 
 JSON = True
+MAX_NAMES = 20
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -22,44 +23,76 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    import sys
+    from contextlib import suppress
+
+    from nova0.cli import terminal
+    from nova0.cli.backups import plans
     from nova0.cli.cloud import workflows
     from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.failure import Failure
     from nova0.cli.output import show_json, show_table
 
     cloud = workflows.connect(args) if args.all else Cloud.of(args)
-    plans = cloud.get("nova0", "/backup-plans", all_projects=args.all)["backup_plans"]
+    own, whole = cloud.get("nova0", "/backup-plans", all_projects=args.all)["backup_plans"], plans.of_cloud(args)[1]
     if args.json:
-        show_json(plans)
-    elif not plans:
-        print("no backup plans: create one with `nova0 backup-plan add SERVER`")
-    else:
-        scope = {"all_tenants": "true"} if args.all else {}
-        names = {server["id"]: server["name"] for server in cloud.pages("compute", "/servers", "servers", **scope)}
-        names |= {
-            one["id"]: f"volume {one['name'] or one['id']}"
-            for one in cloud.pages("block-storage", "/volumes", "volumes", **scope)
-        }
-        if args.all:
-            names |= {one["id"]: one["name"] for one in cloud.get("identity", "/projects")["projects"]}
-
-        def named(one: dict[str, Any]) -> str:
-            id = one.get("server_id") or one["volume_id"]
-            return str(names.get(id, id))
-
-        rows = [
-            [
-                plan["id"][:8],
-                *([names.get(plan["project_id"], plan["project_id"])] if args.all else []),
-                f"tag {plan['tag']}" if plan["tag"] else named(plan),
-                plan["period"],
-                plan["rotation"],
-                max((run["time"] for run in plan["last_runs"]), default="not yet"),
-                "; ".join(
-                    f"{named(run)}: {cloud.qualify_hints(run['error'])}" for run in plan["last_runs"] if run["error"]
-                ),
-            ]
-            for plan in plans
-        ]
+        show_json(own + whole)
+        return 0
+    if own or whole:
+        rows = [*(_cloud_row(plan, args.all) for plan in whole), *_project_rows(cloud, own, args.all)]
         columns = ["PLAN", *(["PROJECT"] if args.all else []), "TARGET", "PERIOD", "KEEP", "LAST", "ERROR"]
         show_table(columns, rows, below="ERROR")
+    else:
+        print("no backup plans: create one with `nova0 backup-plan add SERVER`")
+    with suppress(Failure):  # The controller may be of an earlier release.
+        if bare := [
+            one["name"] for one in cloud.get("nova0", "/unprotected-servers", all_projects=args.all)["servers"]
+        ]:
+            more = f" and {len(bare) - MAX_NAMES} more" * (len(bare) > MAX_NAMES)
+            print(terminal.cell(f"no plan protects {', '.join(bare[:MAX_NAMES])}{more}"), file=sys.stderr)
     return 0
+
+
+def _cloud_row(plan: dict[str, Any], with_project: bool) -> list[Any]:
+    jobs = [job for job in (plan["last_backup"], plan["last_test"]) if job]
+    return [
+        plan["id"][:8],
+        *(["-"] if with_project else []),
+        f"the cloud to {plan['destination']}",
+        plan["period"],
+        "/".join(str(plan[f"keep_{one}"]) for one in ("last", "daily", "weekly", "monthly")),
+        plan["last_backup"]["finished_at"] if plan["last_backup"] else "not yet",
+        "paused until `nova0 store accept`"
+        if plan["paused"]
+        else "; ".join(e for job in jobs for e in job["errors"][:1]),
+    ]
+
+
+def _project_rows(cloud: Any, plans: list[dict[str, Any]], with_project: bool) -> list[list[Any]]:
+    scope = {"all_tenants": "true"} if with_project else {}
+    names = {server["id"]: server["name"] for server in cloud.pages("compute", "/servers", "servers", **scope)}
+    names |= {
+        one["id"]: f"volume {one['name'] or one['id']}"
+        for one in cloud.pages("block-storage", "/volumes", "volumes", **scope)
+    }
+    if with_project:
+        names |= {one["id"]: one["name"] for one in cloud.get("identity", "/projects")["projects"]}
+
+    def named(one: dict[str, Any]) -> str:
+        id = one.get("server_id") or one["volume_id"]
+        return str(names.get(id, id))
+
+    return [
+        [
+            plan["id"][:8],
+            *([names.get(plan["project_id"], plan["project_id"])] if with_project else []),
+            f"tag {plan['tag']}" if plan["tag"] else named(plan),
+            plan["period"],
+            plan["rotation"],
+            max((run["time"] for run in plan["last_runs"]), default="not yet"),
+            "; ".join(
+                f"{named(run)}: {cloud.qualify_hints(run['error'])}" for run in plan["last_runs"] if run["error"]
+            ),
+        ]
+        for plan in plans
+    ]

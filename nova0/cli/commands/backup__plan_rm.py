@@ -13,17 +13,17 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.servers import servers
+    from nova0.cli.backups import plans
 
-    cloud = Cloud.of(args)
-    listed = cloud.get("nova0", "/backup-plans", all_projects=cloud.is_admin)["backup_plans"]
-    plans = [plan | {"name": plan["id"][:8]} for plan in listed]
-    plan = servers.chosen(plans, args.plan, "backup plan")
+    cloud, plan = plans.find(args)
+    if plans.is_for_cloud(plan):
+        from nova0.cli.backups import cloud_plans
+
+        return cloud_plans.remove(args, plan)
     cloud.delete("nova0", f"/backup-plans/{plan['id']}")
     where = "volume backups" if plan["makes"] == "backup" else "volume list --snapshots"
     print(
-        f"plan {plan['name']} is deleted; its backups are kept: see `nova0 "
+        f"plan {plan['id'][:8]} is deleted; its backups are kept: see `nova0 "
         f"{where if plan['volume_id'] else 'image list'}`"
     )
     return 0

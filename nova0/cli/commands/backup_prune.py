@@ -7,6 +7,7 @@ Example:
 import argparse
 
 from nova0.cli import number
+from nova0.cli.backups import options
 from nova0.cli.commands import backup
 from nova0.cli.parser import preset
 
@@ -16,7 +17,8 @@ run = backup.run
 
 def configure(parser: argparse.ArgumentParser) -> None:
     preset(parser, backup.configure)
-    parser.add_argument("file", metavar="PATH", help="a directory that `nova0 backup create --all` has written")
+    parser.add_argument("file", metavar="PATH", help=options.DESTINATION)
+    options.add_key_file(parser)
     parser.add_argument(
         "--keep", dest="prune", required=True, type=number.whole(1), metavar="N", help="number of backups to keep"
     )

@@ -2,7 +2,7 @@
 
 The servers are tested one after another. Each copy has copies of the server's volumes, but no network, share or device,
 and is removed afterwards. A server is "not tested" if there is no capacity for its copy or the result is unclear
-(docs/how-to/restore.md).
+(docs/how-to/backup.md).
 
 Example:
     $ sudo nova0 backup test /srv/backups
@@ -13,12 +13,15 @@ Example:
 
 import argparse
 
+from nova0.cli.backups import options
+
 JSON = True
 MAX_TIMEOUT_S = 3600
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("file", metavar="PATH", help="a directory that `nova0 backup create --all` has written")
+    parser.add_argument("file", metavar="PATH", help=options.DESTINATION)
+    options.add_key_file(parser)
     parser.add_argument("--server", metavar="NAME", help="test only this server")
     parser.add_argument("--backup", metavar="NAME", help="the backup in the directory (default: the newest)")
     parser.add_argument(

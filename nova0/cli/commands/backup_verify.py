@@ -6,6 +6,7 @@ Example:
 
 import argparse
 
+from nova0.cli.backups import options
 from nova0.cli.commands import backup
 from nova0.cli.parser import preset
 
@@ -15,4 +16,5 @@ run = backup.run
 
 def configure(parser: argparse.ArgumentParser) -> None:
     preset(parser, backup.configure, verify=True)
-    parser.add_argument("file", metavar="PATH", help="a directory that `nova0 backup create --all` has written")
+    parser.add_argument("file", metavar="PATH", help=options.DESTINATION)
+    options.add_key_file(parser)

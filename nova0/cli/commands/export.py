@@ -11,6 +11,8 @@ Example:
 
 import argparse
 
+from nova0.cli.backups import options
+
 JSON = True
 
 
@@ -29,6 +31,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
         "--from", dest="directory", metavar="DIR", help="read from a directory written by `nova0 backup --all`"
     )
     parser.add_argument("--backup", metavar="NAME", help="with --from: the backup to read (default: the newest)")
+    options.add_key_file(parser)
 
 
 def run(args: argparse.Namespace) -> int:
@@ -36,14 +39,14 @@ def run(args: argparse.Namespace) -> int:
 
     from nova0.cli.backups.client import Client
     from nova0.cli.backups.commands import current_items
+    from nova0.cli.backups.destinations import Opener
     from nova0.cli.backups.exporting import Export, refuse_existing
-    from nova0.cli.backups.repository import Repository
     from nova0.cli.failure import Failure
     from nova0.cli.machine import mesh_door
     from nova0.cli.output import Progress, say, show_json
 
-    if args.backup and not args.directory:
-        raise Failure("--backup needs --from DIR", code=2)
+    if (args.backup or args.key_file) and not args.directory:
+        raise Failure(f"{'--backup' if args.backup else '--key-file'} needs --from DIR", code=2)
     file = Path(args.file or f"{args.server.replace('/', '_')}.{args.format}").absolute()
     refuse_existing(file)
     if not file.parent.is_dir():
@@ -52,7 +55,7 @@ def run(args: argparse.Namespace) -> int:
     export = Export(kind, args.server, device, file if args.file else file.parent, args.format, Progress(args.json))
     try:
         if args.directory:
-            repository = Repository(Path(args.directory))
+            repository = Opener(args, args.directory).open()
             export.from_backup(repository, args.backup, current_items(args, repository))
         else:
             with mesh_door.local_node(args, ("host",) if args.local else ("controller", "host")) as node:

@@ -6,9 +6,9 @@ running controller is restarted while guests keep running. Credentials and roles
 revoked if the replaced database is readable, and the command names the newer resources that disappear, and the
 resources whose data is missing.
 
-With one of these options, it restores data from a directory written by `nova0 backup --all`. Only --replace overwrites
+With one of these options, it restores data from a backup of the whole cloud. Only --replace overwrites
 an existing server and its volumes. With --as, the data becomes a new, stopped server or a new volume beside the
-original (docs/how-to/restore.md).
+original (docs/how-to/backup.md).
 
 Example:
     $ sudo nova0 restore /srv/nova0.tar --yes
@@ -19,11 +19,13 @@ Example:
 
 import argparse
 
+from nova0.cli.backups import options
+
 JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("file", metavar="PATH", help="a file or a directory that `nova0 backup` has written")
+    parser.add_argument("file", metavar="PATH", help=f"a tar file, {options.DESTINATION}")
     what = parser.add_mutually_exclusive_group()
     what.add_argument("--keep-store", action="store_true", help="restore only keys and images")
     what.add_argument("--disks", action="store_true", help="restore all servers and volumes that no host has")
@@ -42,6 +44,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
         "--device", metavar="DEVICE", help="with --server and --as: restore only this disk, such as vda, as a volume"
     )
     parser.add_argument("--backup", metavar="NAME", help="the backup in the directory (default: the newest)")
+    options.add_key_file(parser)
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
@@ -50,6 +53,7 @@ def run(args: argparse.Namespace) -> int:
 
     import msgspec
 
+    from nova0.cli.backups.destinations import Opener
     from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
     from nova0.cli.output import say, show_json
@@ -73,8 +77,10 @@ def run(args: argparse.Namespace) -> int:
         from nova0.cli.backups import commands
 
         return commands.restore_disks(args)
+    opener = Opener(args, args.file)
+    is_repository = opener.destination.kind != "directory" or Path(args.file).is_dir() or args.backup or args.key_file
     done = restoring.restore(
-        Path(args.file),
+        opener.open() if is_repository else Path(args.file),
         settings.state_path(args),
         keep_store=args.keep_store,
         yes=args.yes,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,7 @@ from nova0.cli.backups.client import Client
 from nova0.cli.failure import Failure
 from nova0.cli.output import say, show_json, show_table
 from nova0.cli.store import data_files
+from nova0.mesh.errors import UnknownMethod
 from nova0.objects.recovery import Difference
 
 HINTS = {
@@ -52,6 +54,9 @@ def accept(node: Any, args: argparse.Namespace, state_path: Path) -> None:
         asking.confirm(f"Delete {', '.join(discard)} with all data?", args.yes)
     found = client.ask("recovery.compare", list[Difference], apply=True, adopt=adopt, choose=choose)
     answer = node.ask("adopt", 60.0)
+    resumed = 0
+    with suppress(UnknownMethod):  # The controller of an earlier release has no such plans.
+        resumed = node.ask("backups.resume", 60.0)
     for copy in discard:
         client.ask("recovery.discard", copy=copy)
     if args.json:
@@ -65,6 +70,8 @@ def accept(node: Any, args: argparse.Namespace, state_path: Path) -> None:
     rows = [[name, takes] for name in answer["taken"]]
     rows += [[name, f"unreachable, will be notified later: {why}"] for name, why in answer["missing"].items()]
     show_table(["NODE", "RESULT"], rows, empty=f"no other node is known; database {answer['store_id'][:8]} is accepted")
+    if resumed:
+        say("the backup plans of the cloud are no longer paused")
     _show_hints([one for one in found if set(discard).isdisjoint(one.copies)])
     data_files.show_missing(lost)
 

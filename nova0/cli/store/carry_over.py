@@ -16,6 +16,7 @@ import peewee
 
 from nova0.cli.failure import Failure
 from nova0.cli.store import access
+from nova0.controller.backups import plans
 from nova0.controller.data_files import audit
 from nova0.controller.db import witness
 from nova0.controller.db.migrations import runner
@@ -47,6 +48,7 @@ class CarryOver:
                 self._warn(str(reason))
             with backup.alone():
                 lineage.record_restore(self.made_at)
+                plans.pause()
 
     def _apply(self, replaced: Connection, backup: Connection) -> None:
         lost, revoked, warnings = audit.missing(backup, self.state_path, self.scratch), [], []

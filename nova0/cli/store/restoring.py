@@ -43,7 +43,7 @@ _OTHERS = (
 
 
 def restore(
-    file: Path,
+    file: Path | Repository,
     state_path: Path,
     *,
     keep_store: bool,
@@ -55,8 +55,8 @@ def restore(
     """Restore the controller from a tar file, or from a backup in a repository.
 
     Return what `--json` prints, with objects in `missing_data` and `discarded`. Raise Failure or OSError."""
-    if file.is_dir() or backup:
-        unpack = partial(unpack_controller, Repository(file), backup)
+    if isinstance(file, Repository):
+        unpack = partial(unpack_controller, file, backup)
     elif file.is_file():
         unpack = partial(archive.unpack, file)
     else:
@@ -105,8 +105,10 @@ def restore(
     if was_up:
         _wait_for_controller(state_path)
     steps = ["nova0 node rekey"] * is_new + ["nova0 up --daemon"] * (not was_up) + ["nova0 store accept"]
-    if file.is_dir():
-        steps.append(shlex.join(["nova0", "restore", str(file), "--disks", *(["--backup", backup] if backup else [])]))
+    if isinstance(file, Repository):
+        steps.append(
+            shlex.join(["nova0", "restore", str(file.path), "--disks", *(["--backup", backup] if backup else [])])
+        )
     if not keep_store and (target := standby.target_of(state_path)):  # It refuses a database older than its copy.
         steps.append(f"nova0 standby add {target.host}")
     return {

@@ -12,7 +12,6 @@ from nova0.controller.health.issues import Issue
 from nova0.controller.services import Services
 from nova0.controller.volume.tables import VolumeRow
 from nova0.metrics import Family, Sample, gauge
-from nova0.objects import schedule
 from nova0.system import clock
 
 OVERDUE_AFTER_S = 6 * 3600.0
@@ -45,11 +44,6 @@ def _issues(plan: BackupPlanRow) -> Iterator[Issue]:
     # After a change of the time of day, two runs can be almost two periods apart.
     awaits_time = bool(plan.time_of_day) and now() - plan.scheduled_at <= limit_s
     first_due_at = plan.scheduled_at if plan.time_of_day else plan.created_at
-    try:
-        schedule.zone(plan.time_zone)
-    except ValueError:
-        remedy = "install the package tzdata on the controller"
-        yield Issue(place, f"its time zone {plan.time_zone} is unknown, so it uses UTC", remedy, plan.server_id or "")
     is_late = now() - first_due_at > OVERDUE_AFTER_S and (plan.pending or not awaits_time)
     if is_settled and is_late and not (plan.runs or plan.tag):
         yield Issue(place, "the first backup is overdue", stuck, plan.server_id or "")

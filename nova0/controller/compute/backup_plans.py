@@ -203,11 +203,7 @@ def _run(plan_id: str, moment: float) -> int:
 def _has_reached_its_time(plan: BackupPlanRow) -> bool:
     if not plan.time_of_day:
         return False
-    try:
-        schedule = Schedule(plan.time_of_day, plan.time_zone, plan.period)
-    except ValueError:  # This controller lacks the time zone, which is a health issue.
-        schedule = Schedule(plan.time_of_day, "UTC", plan.period)
-    return schedule.is_due(plan.scheduled_at, now())
+    return Schedule(plan.time_of_day, plan.time_zone, plan.period).is_due(plan.scheduled_at, now())
 
 
 def _due(plan: BackupPlanRow, runs: dict[str, Run | None], pending: set[str], moment: float) -> list[str]:

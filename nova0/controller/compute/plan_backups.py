@@ -48,7 +48,7 @@ def of_server(server: InstanceRow) -> list[PlanBackup]:
     for id, copies in by_set.items() if server.shown_spec.root_volume else ():
         if kept := [one for one in copies if not one.is_managed]:
             status = INCOMPLETE if roots - {one.volume_id for one in kept} else _status(kept)
-            name = server.name + "".join(re.findall(r"-(?:daily|weekly)-[0-9-]{10}$", kept[0].name or ""))
+            name = server.name + "".join(re.findall(r"-(?:daily|weekly)-[0-9-]{10}\Z", kept[0].name or ""))
             found.append(PlanBackup(id, name, status, kept[0].created_at, None, kept))
     return sorted(found, key=lambda one: -one.created_at)
 

@@ -94,6 +94,7 @@ class Topic(Enum):
     DNS = "dns"  # A zone or a TSIG key has changed.
     LAN_NAMES = "lan_names"  # A name or an address on the LAN may have changed.
     ADDONS = "addons"  # An add-on was enabled or disabled.
+    BACKUPS = "backups"  # A plan for the whole cloud or one of its jobs has changed.
     CELLS = "cells"  # A cell was added or removed.
     CHANGES = "changes"  # clients must read something again; with a `changes.batch.change`, or None for anything
 

@@ -60,7 +60,7 @@ def unreachable(services: Services) -> list[Issue]:
                 remedy = f"start it, or run `openstack compute service set --disable {row.host} nova-compute`"
                 found.append(Issue(row.host, f"the host has not returned from its shutdown, with {load}", remedy))
             elif servers or volumes:
-                remedy = "evacuate or restore them (docs/how-to/restore.md), delete them, or bring the host back"
+                remedy = "evacuate or restore them (docs/how-to/backup.md), delete them, or bring the host back"
                 found.append(Issue(row.host, f"the host is fenced, but still has {load}", remedy))
         return found
 

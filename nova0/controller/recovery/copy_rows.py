@@ -42,7 +42,7 @@ def create_volume(order: CopyOrder, new_id: str) -> VolumeRow:
     label = replace(saved.label, id=new_id, name=_volume_name(order, saved))
     if order.is_test:
         label = replace(label, project_id=TEST_PROJECT, user_id=TEST_PROJECT)
-    row = volume_rows.create(replace(saved, label=label))
+    row = volume_rows.create(replace(saved, label=label, plans=[]))
     work.change(row, status=RESTORING)
     return row
 
@@ -109,7 +109,7 @@ def _spec(
     old = saved.spec or ServerSpec(**saved.instance.for_host())
     extra_specs = {name: value for name, value in old.flavor.extra_specs.items() if name != _PCI_DEVICES}
     readable = [one for one in old.shares if one.kind == share.DIRECTORY and one.read_only and not order.is_test]
-    guest = saved.instance.for_host() | {
+    guest: dict[str, Any] = saved.instance.for_host() | {
         "flavor": replace(old.flavor, extra_specs=extra_specs),
         "shares": tuple(one for one in readable if not shares.obstacle(one, "")),
         "cdrom": old.cdrom.holding(None) if old.cdrom and order.is_test else old.cdrom,  # A test must boot the disk.

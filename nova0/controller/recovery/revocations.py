@@ -44,7 +44,7 @@ KINDS = (
     "passwords, users, projects, expiry times, roles, tokens, EC2 keys, application credentials, trusts, key pairs, "
     "certificates, VPN clients, a parent cloud's link, shared images, volume transfers, the ACLs of secrets, "
     "identity providers with their rules, shared directories and USB devices, "
-    "shared DNS zones, TSIG keys, alert destinations, and public S3 ACLs"
+    "shared DNS zones, TSIG keys, alert and backup destinations, and public S3 ACLs"
 )
 _LOGIN_COLUMNS = ("password_hash", "token_series", "tokens_not_before", "options")
 _PASSWORD_COLUMNS = ("password_history", "password_changed_at", "password_expires_at")

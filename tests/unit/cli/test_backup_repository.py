@@ -1,26 +1,31 @@
 """The backup repository stores, verifies and prunes blocks."""
 
 import gzip
+import hashlib
+import json
 import random
+import shutil
 import uuid
 
 import pytest
 
-from nova0.cli.backups import disk_files, maintenance
+from nova0.cli.backups import disk_files, maintenance, recovery_key
 from nova0.cli.backups.client import Capture, Client
-from nova0.cli.backups.repository import BLOCK_BYTES, Blob, Damaged, Manifest, Repository, VolumeBackup
+from nova0.cli.backups.manifest import Blob, Manifest, VolumeBackup
+from nova0.cli.backups.repository import BLOCK_BYTES, Damaged, Repository
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
 from nova0.objects.backup import CapturedDisk, Extent, SavedVolume
+from nova0.objects.backup_plan import Settings
 from nova0.objects.volume import Volume, VolumeLabel
 
-ID = str(uuid.uuid4())
+ID, KEY = str(uuid.uuid4()), recovery_key.new()
 SAVED = SavedVolume(volume=Volume(id=ID, generation=1, backend="b", size_gb=1), label=VolumeLabel(id=ID), host="h")
 
 
-@pytest.fixture
-def repository(tmp_path):
-    return Repository.create(tmp_path / "backups", "cluster")
+@pytest.fixture(params=["plain", "encrypted"])
+def repository(request, tmp_path):
+    return Repository.create(tmp_path / "backups", "cluster", KEY if request.param == "encrypted" else "")
 
 
 def add(repository, data, made_at=1):
@@ -84,17 +89,84 @@ def test_a_damaged_block_is_reported_stops_pruning_and_is_replaced_by_the_next_b
     ids=["empty", "text", "block-path", "image-path"],
 )
 def test_an_invalid_manifest_is_refused_and_its_blocks_are_not_pruned(repository, content):
-    repository.manifest_path(add(repository, b"a")).write_bytes(content)
+    (repository.path / repository.manifest_file(add(repository, b"a"))).write_bytes(content)
     add(repository, b"b")
     with pytest.raises(Damaged, match="000001"):
         maintenance.prune(repository, 1)
     assert len(list(repository.path.glob("blocks/*/*"))) == 2
 
 
+def test_a_plan_keeps_an_intact_backup_beside_a_damaged_one_which_can_be_removed(repository):
+    settings = Settings(keep_daily=0, keep_weekly=0, keep_monthly=0)
+    names = [add(repository, data) for data in (b"a", b"b", b"c")]
+    (repository.path / block_of(repository, names[2])).unlink()
+    assert maintenance.rotate(repository, settings) == ([names[0]], [])
+    (repository.path / repository.manifest_file(names[2])).write_bytes(b"x")
+    assert maintenance.remove(repository, names[2]) == 0
+    assert (repository.names(), maintenance.verify(repository, Progress(quiet=True))) == ([names[1]], [])
+
+
+def test_a_backup_is_not_completed_without_its_blocks_or_its_disk(repository, tmp_path):
+    manifest = Manifest(made_at=1, controller=repository.write(1, [Extent(0, 1, b"a")]))
+    assert maintenance.delete_unused_blocks(repository) > 0
+    with pytest.raises(Damaged, match="disappeared"):
+        repository.add(manifest)
+    repository.path.rename(tmp_path / "unmounted")
+    with pytest.raises(OSError, match="mount its disk"):
+        add(repository, b"a")
+    assert not repository.path.exists()
+
+
+def block_of(repository, name):
+    [id] = repository.manifest(name).volumes[ID].disk.blocks.values()
+    return f"blocks/{id[:2]}/{id}"
+
+
+def test_an_encrypted_repository_reveals_neither_data_nor_hashes(tmp_path):
+    data = random.Random(1).randbytes(BLOCK_BYTES)
+    first, second = both = [Repository.create(tmp_path / name, "cluster", KEY) for name in "ab"]
+    blocks = [block_of(one, add(one, data)) for one in both]
+    stored = b"".join(file.name.encode() + file.read_bytes() for file in first.path.rglob("*") if file.is_file())
+    for secret in (data[1000:1016], hashlib.sha256(data).hexdigest().encode(), ID.encode(), recovery_key.secret(KEY)):
+        assert secret not in stored
+    assert blocks[0] != blocks[1]
+    [name] = (reopened := Repository(second.path, KEY)).names()
+    assert [one.data for one in reopened.extents(reopened.manifest(name).volumes[ID].disk)] == [data]
+
+
+def test_an_encrypted_repository_refuses_exchanged_files_another_key_and_a_changed_marker(tmp_path):
+    repository = Repository.create(root := tmp_path / "backups", "cluster", KEY)
+    names = [add(repository, data) for data in (b"a", b"b")]
+    shutil.copy(*(root / block_of(repository, name) for name in names))
+    with pytest.raises(Damaged):
+        list(repository.extents(repository.manifest(names[1]).volumes[ID].disk))
+    shutil.copy(*(root / repository.manifest_file(name) for name in names))
+    with pytest.raises(Damaged, match="authentication"):
+        repository.manifest(names[1])
+    marker = json.loads((root / "repository.json").read_text())
+    cases = [({}, "", "give its recovery key"), ({}, recovery_key.new(), "does not open")]
+    for change, key, reason in [
+        *cases,
+        ({"cluster": "other"}, KEY, "does not open"),
+        ({"format": 1}, KEY, "not encrypted"),
+    ]:
+        (root / "repository.json").write_text(json.dumps(marker | change))
+        with pytest.raises(Failure, match=reason):
+            Repository(root, key)
+
+
+def test_a_block_that_links_to_a_secret_is_not_copied_into_the_repository(repository, tmp_path):
+    (secret := tmp_path / "secret").write_bytes(b"the cluster's key")
+    (block := repository.path / block_of(repository, add(repository, b"a"))).unlink()
+    block.symlink_to(secret)
+    assert maintenance.verify(repository, Progress(quiet=True))
+    assert [file.is_symlink() for file in block.parent.iterdir()] == [True]
+
+
 def test_foreign_directories_and_concurrent_writers_are_refused(repository, tmp_path):
     for path, cluster, reason in ((tmp_path, "cluster", "other files"), (repository.path, "other", "another cloud")):
         with pytest.raises(Failure, match=reason):
-            Repository.create(path, cluster)
+            Repository.create(path, cluster, repository.key)
     with repository.locked(), pytest.raises(Failure, match="another backup"):
         maintenance.prune(repository, 1)
 

@@ -104,7 +104,7 @@ def test_interrupt_is_exit_code_130(monkeypatch, capsys):
         (["ser"], ["server"]),
         (["server", "add", "--fl"], ["--flavor"]),
         (["backup", "l"], ["list", "ls"]),
-        (["backup", "prune", "--k"], ["--keep"]),
+        (["backup", "prune", "--k"], ["--keep", "--key-file"]),
         (["vpn", "rev"], ["revoke"]),
     ],
 )

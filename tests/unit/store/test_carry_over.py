@@ -12,6 +12,7 @@ import pytest
 from nova0.cli.store.carry_over import CarryOver
 from nova0.controller.alerts.tables import DestinationRow
 from nova0.controller.auth.expiry import EXPIRES_AT
+from nova0.controller.backups.tables import PlanRow
 from nova0.controller.cells import topology
 from nova0.controller.db import facts
 from nova0.controller.db.backends import factory
@@ -277,8 +278,9 @@ def populated(tmp_path_factory):
     fixture.unpack(fixture.archives()[-1], home)
     with closing(factory.connect(file := home / "lab1/store.sqlite", write=True)) as connection:
         runner.run(connection)
-    with opened(file):  # This table is newer than the fixture.
+    with opened(file):  # These tables are newer than the fixture.
         DestinationRow.create(name="webhook", scheme="https", sealed_url="sealed")
+        PlanRow.create(destination="/away", repository_id="0", is_encrypted=False, sealed_access="", settings="{}")
     return file
 
 

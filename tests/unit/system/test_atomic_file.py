@@ -20,6 +20,8 @@ ROOT = Path(__file__).parents[3]
 
 # (file, function) -> why it may write by itself. Everything else goes through nova0.system.atomic_file.
 ALLOWED = {
+    ("nova0/cli/backups/worker.py", "main"): "a pipe, and empty lock files",
+    ("nova0/replica/backup_directory.py", "Directory.set_aside"): "a rename that the next verification can repeat",
     ("nova0/cli/servers/applications.py", "_upload"): "a scratch directory, which is removed after the upload",
     ("nova0/cli/servers/directory_copy.py", "_extract"): "shutil writes into atomic_file's stream",
     ("nova0/cli/servers/directory_copy.py", "download"): "a scratch file",

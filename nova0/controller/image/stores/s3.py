@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from functools import lru_cache
@@ -14,6 +13,7 @@ from oslo_config import cfg
 from nova0.config import CONF, declare
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.image.stores.base import ImageStore, ImageStoreFailed, Watch
+from nova0.system import s3_client
 from nova0.system.threads import let_others, offload
 
 PART_BYTES = 8 << 20  # in memory at a time; more only where MOST_PARTS of them would not do
@@ -113,24 +113,8 @@ class S3Store(ImageStore):
 
 @lru_cache(maxsize=1)
 def _client(url: str | None, region: str, access_key: str, secret_key: str, ca_file: str | None) -> Any:
-    def make() -> Any:
-        import boto3
-        from botocore.config import Config
-
-        config = Config(
-            connect_timeout=CONNECT_S,
-            read_timeout=SILENT_S,
-            retries={"mode": "standard", "total_max_attempts": TRIES},
-            s3={"addressing_style": "path" if url else "auto"},
-            request_checksum_calculation="when_required",  # not every server knows the newer ones
-            response_checksum_validation="when_required",
-        )
-        session = boto3.Session(access_key, secret_key, region_name=region)
-        return session.client("s3", endpoint_url=url, verify=ca_file, config=config)
-
-    for library in ("boto3", "botocore", "s3transfer"):  # at DEBUG they log signed requests
-        logging.getLogger(library).setLevel(logging.WARNING)
-    return offload(make)  # it takes half a second
+    keys, timeouts_s = (access_key, secret_key), (CONNECT_S, SILENT_S)
+    return offload(s3_client.create, url, region, keys, ca_file, timeouts_s, TRIES)  # It takes half a second.
 
 
 class _Source:

@@ -1,0 +1,128 @@
+"""Stores the files of a repository as objects in a bucket."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import re
+import sys
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+
+from nova0.cli.backups.storage import DestinationError, RemoteStorage
+from nova0.cli.failure import Failure
+from nova0.objects.backup import DAMAGED_SUFFIX, MARKER, REPOSITORY_FILE
+from nova0.objects.backup_plan import S3Login
+from nova0.system import s3_client
+
+TIMEOUTS_S = (10, 120)
+MAX_ATTEMPTS = 6
+_FULL = ("QuotaExceeded", "InsufficientCapacity", "XMinioStorageFull")
+_CAUSES = dict.fromkeys(_FULL, "the bucket is full") | {
+    "AccessDenied": "the access key may not do this",
+    "InvalidAccessKeyId": "the access key is unknown",
+    "SignatureDoesNotMatch": "the secret key is wrong",
+    "RequestTimeTooSkewed": "the clocks of this machine and of the server differ",
+    "NoSuchBucket": "the bucket does not exist",
+}
+
+
+class _Missing(DestinationError):
+    """The bucket or the object does not exist."""
+
+
+class S3Storage(RemoteStorage):
+    """An empty `endpoint` stands for Amazon. `prefix` has no slash at either end."""
+
+    def __init__(self, endpoint: str, bucket: str, prefix: str, login: S3Login) -> None:
+        super().__init__()
+        self._endpoint, self._bucket, self._prefix, self.login = endpoint, bucket, prefix and f"{prefix}/", login
+        keys = login.access_key, login.secret_key
+        try:
+            self._client = s3_client.create(
+                endpoint or None, login.region, keys, login.ca_file or None, TIMEOUTS_S, MAX_ATTEMPTS
+            )
+        except ImportError:
+            raise Failure(f"an S3 destination needs boto3: run `{sys.executable} -m pip install boto3`") from None
+        except ValueError:
+            raise Failure(f"{self}: the endpoint or the region is invalid") from None
+
+    def __str__(self) -> str:
+        return f"{self._endpoint or 's3:/'}/{self._bucket}/{self._prefix}".rstrip("/")
+
+    def prepare(self) -> None:
+        try:
+            with self._translated():
+                found = self._client.list_objects_v2(Bucket=self._bucket, Prefix=self._prefix, MaxKeys=2)
+        except _Missing:
+            region = {"CreateBucketConfiguration": {"LocationConstraint": self.login.region}}
+            with self._translated():
+                is_default = self._endpoint or self.login.region == "us-east-1"
+                self._client.create_bucket(Bucket=self._bucket, **({} if is_default else region))
+            return
+        if any(one["Key"] != self._prefix for one in found.get("Contents", ())) and not self.read(MARKER, 1):
+            raise DestinationError(f"{self} contains other objects: add a new prefix, as in {self}/nova0")
+
+    def sizes(self, folder: str) -> dict[str, int]:
+        with self._translated():
+            pages = self._client.get_paginator("list_objects_v2").paginate(
+                Bucket=self._bucket, Prefix=f"{self._prefix}{folder}/"
+            )
+            found = {one["Key"][len(self._prefix) :]: one["Size"] for page in pages for one in page.get("Contents", ())}
+        return {name: size for name, size in found.items() if re.fullmatch(REPOSITORY_FILE, name)}
+
+    def read(self, name: str, max_bytes: int) -> bytes | None:
+        for _ in range(MAX_ATTEMPTS - 1):  # boto3 does not repeat a request whose body is cut off.
+            with suppress(_Interrupted):
+                return self._read(name, max_bytes)
+        return self._read(name, max_bytes)
+
+    def _read(self, name: str, max_bytes: int) -> bytes | None:
+        try:
+            with self._translated():
+                body = self._client.get_object(Bucket=self._bucket, Key=self._prefix + name)["Body"]
+        except _Missing:
+            return None
+        data = bytearray()
+        with self._translated(_Interrupted), closing(body):
+            while len(data) < max_bytes and (piece := body.read(1 << 20)):
+                data += piece
+        return bytes(data[:max_bytes])
+
+    def _write(self, name: str, data: bytes) -> None:
+        checksum = base64.b64encode(hashlib.md5(data, usedforsecurity=False).digest()).decode()
+        with self._translated():
+            self._client.put_object(Bucket=self._bucket, Key=self._prefix + name, Body=data, ContentMD5=checksum)
+
+    def _delete(self, name: str) -> None:
+        with suppress(_Missing), self._translated():
+            self._client.delete_object(Bucket=self._bucket, Key=self._prefix + name)
+
+    def _set_aside(self, name: str) -> None:
+        source = {"Bucket": self._bucket, "Key": self._prefix + name}
+        with self._translated():
+            self._client.copy_object(Bucket=self._bucket, Key=source["Key"] + DAMAGED_SUFFIX, CopySource=source)
+        self._delete(name)
+
+    @contextmanager
+    def _translated(self, unreachable: type[DestinationError] = DestinationError) -> Iterator[None]:
+        """Repeat only the code of a server's error, because its message can contain the access key."""
+        from botocore.exceptions import BotoCoreError, ClientError, SSLError
+        from botocore.parsers import ResponseParserError
+        from urllib3.exceptions import HTTPError
+
+        try:
+            yield
+        except ClientError as error:
+            code = re.sub(r"\W", "", str(error.response.get("Error", {}).get("Code")))[:64]
+            kind = _Missing if code in ("NoSuchKey", "NoSuchBucket") else DestinationError
+            cause = _CAUSES.get(code, "the server has refused a request")
+            raise kind(f"{self}: {cause} ({code})", is_full=code in _FULL) from None
+        except SSLError:
+            raise unreachable(f"{self}: TLS failed: if the server has a private CA, set AWS_CA_BUNDLE") from None
+        except (BotoCoreError, ResponseParserError, HTTPError) as error:
+            raise unreachable(f"{self}: the server is unreachable ({type(error).__name__})") from None
+
+
+class _Interrupted(DestinationError):
+    """The connection broke during a download."""

@@ -1,0 +1,31 @@
+"""Delete one backup from a repository, even if it is damaged.
+
+Example:
+    $ sudo nova0 backup rm /srv/backups 000003-20261223T030000Z --yes
+    deleted backup 000003-20261223T030000Z, 88.1 MB
+"""
+
+import argparse
+
+from nova0.cli.backups import options
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("file", metavar="PATH", help=options.DESTINATION)
+    parser.add_argument("name", metavar="BACKUP", help="its name, as shown by `nova0 backup list`")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    options.add_key_file(parser)
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli import asking
+    from nova0.cli.backups import maintenance
+    from nova0.cli.backups.destinations import Opener
+
+    repository = Opener(args, args.file).open()
+    name = repository.up_to(args.name)[0]
+    asking.confirm(f"Delete backup {name} from {repository.path}?", args.yes)
+    freed = maintenance.remove(repository, name)
+    space = "; its blocks stay until no other manifest is damaged" if freed is None else f", {freed / 1e6:.1f} MB"
+    print(f"deleted backup {name}{space}")
+    return 0

@@ -1,0 +1,1 @@
+"""Plans that back up the whole cloud. See DESIGN.md."""

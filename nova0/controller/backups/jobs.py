@@ -1,0 +1,122 @@
+"""Decides which jobs are due, and records their progress and results. All functions run inside a transaction."""
+
+from __future__ import annotations
+
+from nova0.controller.backups import plans
+from nova0.controller.backups.tables import JobRow, PlanRow, PointRow
+from nova0.controller.db.base_table import now
+from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.db.store import Topic, notify, steady_now
+from nova0.objects.backup_plan import JobKind, Report, Restore, Update
+
+RETRY_S = 3600.0
+DAY_S = 86_400
+MAX_INTERRUPTIONS = 3
+MAX_HISTORY = 10  # A plan keeps this many finished jobs of each kind.
+
+
+def unfinished() -> list[JobRow]:
+    """Return the queued and the running jobs, oldest first."""
+    return JobRow.where("finished_at IS NULL ORDER BY id")
+
+
+def last(plan: PlanRow, kind: JobKind) -> JobRow | None:
+    """Return the job that has finished last."""
+    found = JobRow.where("plan_id = ? AND kind = ? AND finished_at IS NOT NULL ORDER BY id DESC LIMIT 1", plan.id, kind)
+    return found[0] if found else None
+
+
+def due() -> list[tuple[PlanRow, JobKind, str]]:
+    """Return the kind and the cause of the job that each idle plan needs now."""
+    busy = {job.plan_id for job in unfinished() if job.kind != "restore"}
+    found: list[tuple[PlanRow, JobKind, str]] = []
+    for plan in (one for one in plans.listed() if not one.is_paused and one.id not in busy):
+        backup = last(plan, "backup")
+        if plan.settings.schedule().is_due(plan.counted_from, now()):
+            found.append((plan, "backup", "schedule"))
+        elif backup and _needs_retry(backup):
+            found.append((plan, "backup", "retry"))
+        elif backup and backup.report.backup and _needs_test(plan, backup):
+            found.append((plan, "test", "schedule"))
+    return found
+
+
+def enqueue(plan: PlanRow, kind: JobKind, cause: str, restore: Restore | None = None) -> JobRow:
+    """Return a new job, or the plan's unfinished job that does the same."""
+    notify(Topic.BACKUPS)
+    for job in unfinished():
+        if (job.plan_id, job.kind, job.restore) == (plan.id, kind, restore):
+            if cause == "request":
+                JobRow.change({"uuid": job.uuid}, cause=cause)
+            return job
+    return JobRow.create(plan_id=plan.id, kind=kind, cause=cause, restore=restore)
+
+
+def begin(job: JobRow) -> None:
+    JobRow.change({"uuid": job.uuid}, state="running", stage="", started_at=now())
+    if job.kind == "backup":
+        PlanRow.change({"id": job.plan_id}, counted_from=now())
+
+
+def requeue(uuid: str) -> None:
+    JobRow.change({"uuid": uuid, "state": "running"}, state="queued", stage="")
+
+
+def interrupted(job: JobRow) -> None:
+    """Queue a job again that was running when the controller stopped, unless that is unsafe or keeps happening."""
+    if job.kind == "restore":
+        finish(job, Report(errors=["the controller stopped during the restore: check the server, and restore again"]))
+    elif job.interruptions >= MAX_INTERRUPTIONS:
+        finish(job, Report(errors=[f"the controller stopped during {job.interruptions + 1} attempts"]))
+    else:
+        JobRow.change({"uuid": job.uuid}, state="queued", stage="", interruptions=job.interruptions + 1)
+
+
+def record(job: JobRow, update: Update) -> None:
+    """Store one line of a job's output, unless the job has been removed."""
+    if JobRow.one("uuid", job.uuid) is None:
+        return
+    if update.stage:
+        JobRow.change({"uuid": job.uuid}, stage=update.stage)
+    if update.backups is not None:
+        PointRow.delete().where(PointRow.plan_id == job.plan_id, PointRow.backup.not_in(update.backups)).execute()
+    for one in update.points:
+        columns = {name: getattr(one, name) for name in one.__struct_fields__}
+        PointRow.create(plan_id=job.plan_id, **columns)
+    if test := update.test:
+        point = {"plan_id": job.plan_id, "backup": test.backup, "server_id": test.server_id}
+        PointRow.change(point, test_result=test.result, test_detail=test.detail, tested_at=now())
+    if update.report:
+        finish(job, update.report)
+
+
+def finish(job: JobRow, report: Report) -> None:
+    state = "failed" if report.errors else "done"
+    ended = {"finished_at": now(), "finished_steady": steady_now()}
+    JobRow.change({"uuid": job.uuid}, state=state, stage="", report=report, **ended)
+    if job.kind == "backup" and state == "done":
+        PlanRow.change({"id": job.plan_id}, succeeded_at=now())
+    history = JobRow.where("plan_id = ? AND kind = ? AND finished_at IS NOT NULL ORDER BY id", job.plan_id, job.kind)
+    for old in history[:-MAX_HISTORY]:
+        old.delete_instance()
+
+
+def known_backups(plan: PlanRow) -> list[str]:
+    return [
+        name for (name,) in DATABASE.rows("SELECT DISTINCT backup FROM restore_point WHERE plan_id = ?", (plan.id,))
+    ]
+
+
+def _needs_retry(backup: JobRow) -> bool:
+    """A run that saved nothing is repeated until it works. One that saved a part is repeated once."""
+    is_worthwhile = backup.state == "failed" and not (backup.report.backup and backup.cause == "retry")
+    return is_worthwhile and steady_now() - backup.finished_steady >= RETRY_S
+
+
+def _needs_test(plan: PlanRow, backup: JobRow) -> bool:
+    """A test follows a backup. After a failure, it follows each one."""
+    days, test = plan.settings.test_every_days, last(plan, "test")
+    if not days or test is None:
+        return bool(days)
+    is_old = abs(backup.started_at - test.started_at) >= (days - 0.5) * DAY_S
+    return backup.id > test.id and (is_old or test.state == "failed")

@@ -1,0 +1,147 @@
+"""Adds, changes and removes the plans. Only root may do that, because a backup contains every key of the cloud.
+
+A function without `services` runs inside a transaction.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from nova0.controller.backups.tables import JobRow, PlanRow, PointRow
+from nova0.controller.db.base_table import now
+from nova0.controller.db.identity_tables import CredentialRow
+from nova0.controller.db.store import Topic, notify
+from nova0.controller.db.transfer.comparison import Comparison
+from nova0.controller.errors import ApiError
+from nova0.controller.identity.credentials import Vault, ec2_id
+from nova0.controller.services import Services
+from nova0.objects.backup_plan import Access, Settings
+from nova0.objects.errors import RecoveryRefused
+
+MAX_PLANS = 10
+
+
+def listed() -> list[PlanRow]:
+    return PlanRow.where("TRUE ORDER BY created_at, id")
+
+
+def check(id: str | None, destination: str, access_key: str = "", repository_id: str = "") -> None:
+    """Raise RecoveryRefused unless a new plan, or the one with this ID, may use the destination."""
+    others = [one for one in listed() if one.id != id]
+    for one in others:
+        if destination == one.destination or repository_id == one.repository_id:
+            raise RecoveryRefused(f"plan {one.id[:8]} already uses {one.destination}: see `nova0 backup-plan set`")
+    if len(others) >= MAX_PLANS:
+        raise RecoveryRefused(f"a cloud can have {MAX_PLANS} plans that back up all of it: remove one")
+    if access_key and CredentialRow.one("id", ec2_id(access_key)):
+        raise RecoveryRefused("the access key belongs to this cloud, whose own buckets cannot hold its backups")
+
+
+def add(services: Services, access: Access, settings: Settings, warning: str) -> str:
+    """Return the ID of the new plan."""
+    columns = _columns(services, access, warning)
+    _check_settings(settings)
+
+    def transaction() -> str:
+        check(None, access.destination, repository_id=access.repository_id)
+        notify(Topic.BACKUPS)
+        return str(PlanRow.create(settings=settings, **columns).id)
+
+    return services.store.write(transaction)
+
+
+def change(services: Services, id: str, settings: Settings, access: Access | None, warning: str) -> None:
+    """Replace the settings, and with `access` the destination. Another repository starts without a history."""
+    columns = _columns(services, access, warning) if access else {}
+    _check_settings(settings)
+
+    def transaction() -> None:
+        plan, moment = _known(id), now()
+        if access:
+            check(id, access.destination, repository_id=access.repository_id)
+        if access and access.repository_id != plan.repository_id:
+            _forget_history(id)
+            PlanRow.change({"id": id}, succeeded_at=0.0)
+        if settings.schedule().previous(moment) > plan.counted_from:  # The new time first applies tomorrow.
+            with suppress(ValueError):
+                if not plan.settings.schedule().is_due(plan.counted_from, moment):
+                    PlanRow.change({"id": id}, counted_from=moment)
+        PlanRow.change({"id": id}, settings=settings, **columns)
+
+    services.store.write(transaction)
+
+
+def remove(id: str) -> None:
+    """Remove a plan and stop its job. Its repository stays."""
+    _known(id).delete_instance()
+    _forget_history(id)
+
+
+def pause() -> None:
+    """Pause all plans of a database that is being restored, so that none replaces good backups with empty ones."""
+    JobRow.delete().where(JobRow.finished_at.is_null()).execute()
+    PlanRow.update(is_paused=True).execute()
+
+
+def resume() -> int:
+    """End the pause, and return the number of plans that it had affected."""
+    notify(Topic.BACKUPS)
+    return PlanRow.change({"is_paused": True}, is_paused=False)
+
+
+def access_of(plan: PlanRow, state_dir: Path) -> Access | None:
+    """Return None if the credential key is lost or damaged."""
+    with suppress(ApiError):
+        if text := Vault(state_dir).opened(plan.sealed_access):
+            return msgspec.json.decode(text, type=Access)
+    return None
+
+
+def all_access(state_dir: Path) -> list[Access]:
+    return [found for plan in listed() if (found := access_of(plan, state_dir))]
+
+
+def carry_over(comparison: Comparison) -> Iterator[str]:
+    """Keep the plans as they were before the restore, so that no backup goes to a former destination."""
+    before = {one.id: one.destination for one in listed()}
+    for table in (PlanRow, JobRow, PointRow):
+        table.delete().execute()
+        for row in comparison.later(table):
+            table.create(**row.__data__)
+    after = {one.id: one.destination for one in listed()}
+    yield from (f"backups no longer go to {place}" for id, place in before.items() if after.get(id) != place)
+    yield from (f"backups go to {place}" for id, place in after.items() if before.get(id) != place)
+
+
+def _columns(services: Services, access: Access, warning: str) -> dict[str, Any]:
+    return {
+        "destination": access.destination,
+        "repository_id": access.repository_id,
+        "is_encrypted": bool(access.recovery_key),
+        "sealed_access": Vault(services.state_dir).sealed(msgspec.json.encode(access).decode()),
+        "warning": warning,
+    }
+
+
+def _check_settings(settings: Settings) -> None:
+    try:
+        settings.schedule()
+    except ValueError as error:
+        raise RecoveryRefused(str(error)) from None
+
+
+def _known(id: str) -> PlanRow:
+    if plan := PlanRow.one("id", id):
+        return plan
+    raise RecoveryRefused(f"there is no plan {id}")
+
+
+def _forget_history(id: str) -> None:
+    for table in (JobRow, PointRow):
+        table.delete().where(table.plan_id == id).execute()
+    notify(Topic.BACKUPS)
