@@ -30,7 +30,7 @@ ADMIN_SCREENS = (
     "classes",
     "providers",
 )
-SERVER_TABS = ("", "screen", "serial", "log", "snapshots", "history", "ports")
+SERVER_TABS = ("", "screen", "serial", "log", "snapshots", "backups", "history", "ports")
 expect.set_options(timeout=WAIT_MS)
 
 

@@ -103,7 +103,7 @@ def test_names_stay_text_under_a_prefix_and_axe_finds_nothing_serious(cloud, ser
         if screen not in (*NAMELESS, "keys", "hosts/lab1"):
             expect(tab.main).to_contain_text(EVIL)
         if screen == "backups":
-            expect(tab.main).to_contain_text("nova0 restore DIRECTORY --server NAME --replace")
+            expect(tab.main).to_contain_text("nova0 backup-plan add --all --to DESTINATION")
         assert not tab.page.locator("#evil").count() and not serious(tab), screen
     tab.click("Delete")
     expect(tab.dialog).to_contain_text(EVIL)

@@ -1,13 +1,14 @@
 // The backup plans, which run on the controller. An administrator sees those of all projects.
 import { may, nova0, session, volume } from "../api.js";
-import { ask, confirmDelete, toast } from "../dialog.js";
+import { ask, attempt, confirmDelete, toast } from "../dialog.js";
 import { byName, nameOf } from "../format.js";
 import { t } from "../language.js";
 import { servers, useData } from "../live.js";
 import { buttonsColumn, Table, timeColumn } from "../table.js";
 import { html } from "../view.js";
-import { Badge, Card, Copyable, loaded, Screen } from "../widgets.js";
-import { errorsOf, scheduleOf, usePlans, volumeLabel } from "./plan_data.js";
+import { Badge, Card, loaded, Screen } from "../widgets.js";
+import { CloudPlans, DeletedServers, Restores } from "./cloud_backups.js";
+import { errorsOf, scheduleOf, usePlans, useUnprotected, volumeLabel } from "./plan_data.js";
 
 const same = () => ({
   nova0: [may("admin") ? "nova0 backup-plan list --all" : "nova0 backup-plan", "# nova0 backup-plan add SERVER --keep 7"],
@@ -23,10 +24,13 @@ export function addPlan(targets, { warns = true } = {}) {
     fields: [
       { name: "target", label: t("Target"), options: targets.map(([, label], at) => [at, label]) },
       { name: "period", label: t("Schedule"), options: [["daily", t("Daily")], ["weekly", t("Weekly")]] },
+      { name: "time", label: t("Time of day"), type: "time", optional: true, hint: t("Without a time, the first backup starts in a minute.") },
       { name: "rotation", label: t("Backups to keep"), type: "number", min: 1, max: 1000, initial: 7 },
     ],
-    async run({ target, period, rotation }) {
-      await nova0.post("/backup-plans", { backup_plan: { ...targets[target][0], period, rotation: Number(rotation) } });
+    async run({ target, period, time, rotation }) {
+      const when = time ? { time, time_zone: Intl.DateTimeFormat().resolvedOptions().timeZone } : {};
+      const { backup_plan } = await nova0.post("/backup-plans", { backup_plan: { ...targets[target][0], ...when, period, rotation: Number(rotation) } });
+      if (backup_plan.omits.length) toast(`${t("Not included")}: ${backup_plan.omits.join("; ")}`, true);
       const warning = warns && (await quotaWarning().catch(() => null)); // The plan exists, so the dialog must close.
       if (warning) toast(warning, true);
     },
@@ -38,7 +42,7 @@ export function removePlan(plan) {
 }
 
 export default function Backups() {
-  const state = usePlans();
+  const [state, unprotected] = [usePlans(), useUnprotected()];
   const warning = useData(["backup_plans", "quotas"], quotaWarning).data;
   const volumes = useData(["volumes"], () => volume.list("/volumes", "volumes")).data ?? [];
   const own = (servers.use().data ?? []).filter((one) => one.tenant_id === session.value?.project.id);
@@ -49,26 +53,29 @@ export default function Backups() {
   ];
   function resultOf(plan) {
     if (errorsOf(plan).length) return html`<span class="error">${errorsOf(plan).join(" ")}</span>`;
-    return html`<${Badge} tone=${plan.last_runs.length ? "good" : "idle"}>${plan.last_runs.length ? t("No errors") : t("Not run yet")}<//>`;
+    const [tone, label] = plan.running ? ["busy", t("Running")] : plan.last_runs.length ? ["good", t("No errors")] : ["idle", t("Not run yet")];
+    const omitted = [...new Set([...plan.omits, ...plan.last_runs.flatMap((run) => run.omitted)])];
+    return html`<${Badge} tone=${tone}>${label}<//>${omitted.length > 0 && html` <small>${t("Not included")}: ${omitted.join("; ")}</small>`}`;
   }
   const columns = [
     { title: t("Target"), class: "main", cell: (plan) => plan.target },
     may("admin") && { title: t("Project"), cell: (plan) => plan.project },
     { title: t("Schedule"), class: "wide", cell: scheduleOf },
+    { title: t("Stored in"), class: "prose wide", cell: (plan) => plan.stored_in },
     timeColumn(t("Last run"), (plan) => plan.last_runs.map((run) => run.time).sort().at(-1)),
     { title: t("Result"), class: "prose", isBelow: true, cell: resultOf },
-    may("member") && buttonsColumn((one) => [[t("Delete"), () => removePlan(one), "destructive"]]),
+    may("member") && buttonsColumn((one) => [[t("Back up now"), attempt(() => nova0.post(`/backup-plans/${one.id}/run`))], [t("Delete"), () => removePlan(one), "destructive"]]),
   ];
   const actions = may("member") && html`<button class="primary" disabled=${!targets.length} onClick=${() => addPlan(targets, { warns: false })}>${t("Add a backup plan")}</button>`;
-  const empty = { icon: "backups", title: t("No backup plans yet."), text: t("A plan backs up a server or a volume every day or week, and deletes the oldest copies.") };
+  const empty = { icon: "backups", title: t("No plans for single servers or volumes yet."), text: t("A plan backs up a server or a volume every day or week, and deletes the oldest copies.") };
   return html`<${Screen} title=${t("Backup plans")} actions=${actions} same=${same()}>
     ${warning && html`<p class="problem">${warning}</p>`}
+    ${unprotected && html`<p class="note">${unprotected}</p>`}
+    <${CloudPlans} />
     ${loaded(state, (rows) => html`<${Table} label=${t("Backup plans")} columns=${columns} rows=${rows} empty=${empty} />`)}
+    <${DeletedServers} /><${Restores} />
     <${Card} title=${t("Restore a backup")} icon="backups">
       <p>${t("A plan's backups are restored on the server's page, or on the Volumes screen.")}</p>
-      <p>${t("Backup directories are available only on the command line. An administrator writes one, and returns a server and its volumes to it in place, with these commands:")}</p>
-      <${Copyable} text="sudo nova0 backup --all DIRECTORY" />
-      <${Copyable} text="sudo nova0 restore DIRECTORY --server NAME --replace" />
     <//>
   <//>`;
 }

@@ -6,8 +6,9 @@ import { html } from "../view.js";
 import { Badge, Card, Empty, loaded, Meter, Screen } from "../widgets.js";
 import { useHosts } from "./admin/host_data.js";
 import { Cells } from "./cells.js";
+import { useCloudPlans, verdictOf } from "./cloud_backups.js";
 import { Health } from "./health.js";
-import { errorsOf, usePlans } from "./plan_data.js";
+import { errorsOf, usePlans, useUnprotected } from "./plan_data.js";
 import { EventText } from "./server/action_labels.js";
 import { addressesOf, ServerLink, Status, taskOf } from "./server/status.js";
 
@@ -62,9 +63,13 @@ function Activity() {
   <//>`;
 }
 
-/** Lists the backup plans with the failed ones first, if there are any. */
+/** Lists the backup plans with the failed ones first, and the servers without a plan. */
 function Plans() {
-  const plans = usePlans().data ?? [];
+  const [plans, whole, unprotected] = [usePlans().data ?? [], useCloudPlans() ?? [], useUnprotected()];
+  function cloudLine(plan) {
+    const [tone, result] = plan.paused ? ["bad", t("Paused")] : verdictOf(plan.last_test?.status === "failed" ? plan.last_test : plan.last_backup);
+    return html`<li key=${plan.id}><a href="#/backups">${t("The whole cloud")}</a><small>${plan.destination}</small><${Badge} tone=${tone}>${result}<//></li>`;
+  }
   function line(plan) {
     const [error] = errorsOf(plan);
     const [tone, result] = error ? ["bad", t("Failed")] : plan.last_runs.length ? ["good", t("No errors")] : ["idle", t("Not run yet")];
@@ -73,10 +78,11 @@ function Plans() {
       ${error && html`<small class="error whole">${error}</small>`}
     </li>`;
   }
-  return plans.length > 0 && html`<${Card} title=${t("Backup plans")} icon="backups"><ul class="lines ruled">
+  return Boolean(plans.length || whole.length || unprotected) && html`<${Card} title=${t("Backup plans")} icon="backups"><ul class="lines ruled">
+    ${whole.map(cloudLine)}
     ${plans.slice(0, MAX_LINES).map(line)}
     ${plans.length > MAX_LINES && html`<li><a href="#/backups">${t("and {count} more", { count: plans.length - MAX_LINES })}</a></li>`}
-  </ul><//>`;
+  </ul>${unprotected && html`<p class="note"><a href="#/backups">${unprotected}</a></p>`}<//>`;
 }
 
 function ForAdmin() {

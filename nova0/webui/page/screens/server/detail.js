@@ -13,6 +13,7 @@ import { isOci, supports, useDrivers } from "./drivers.js";
 import { History } from "./history.js";
 import { offeredFor } from "./operations.js";
 import { Ports } from "./ports.js";
+import { RestorePoints } from "./restore_points.js";
 import { Snapshots } from "./snapshots.js";
 import { Status } from "./status.js";
 import { Summary } from "./summary.js";
@@ -80,6 +81,7 @@ function tabsOf(server) {
     serial: has("serial_console") && [isOci(server) ? t("Shell") : t("Serial console"), Console, same(`openstack console url show --serial ${id}`, `# nova0 console ${id}`, `print(cloud.compute.create_console("${id}", "serial"))`)],
     log: has("console_log") && [isOci(server) ? t("Output") : t("Log"), Log, same(`openstack console log show ${id}`, `nova0 log ${id}`, `print(cloud.compute.get_server_console_output("${id}"))`)],
     snapshots: supports(server, "server_snapshots") && [t("Snapshots"), Snapshots, same(null, `nova0 snapshot list ${id}`, `print(cloud.session.get(cloud.compute.get_endpoint().split("/v2")[0] + "/nova0/v1/servers/${id}/snapshots").json())`)],
+    backups: [t("Restore points"), RestorePoints, same(null, "nova0 backup-plan list", `print(cloud.session.get(cloud.compute.get_endpoint().split("/v2")[0] + "/nova0/v1/restore-points?server_id=${id}").json())`)],
     history: [t("History"), History, same(`openstack server event list ${id}`, `nova0 trace ${id}`, `print(list(cloud.compute.server_actions("${id}")))`)],
     ports: [t("Interfaces"), Ports, same(`openstack port list --server ${id}`, null, `print(list(cloud.network.ports(device_id="${id}")))`)],
   };
@@ -98,7 +100,7 @@ export function Server({ id, words: [tab = "", ...words] }) {
     }
     const { server } = found;
     const cell = cellOf(server, cells);
-    const tabs = Object.entries(tabsOf(server)).filter(([word, offered]) => offered && !(cell && word === "ports"));
+    const tabs = Object.entries(tabsOf(server)).filter(([word, offered]) => offered && !(cell && ["ports", "backups"].includes(word)));
     const [current, [, Tab, same]] = tabs.find(([word]) => word === tab) ?? tabs[0];
     const { first, more } = offeredFor(server);
     const actions = html`${first.map(([label, run, tone]) => html`<button key=${label} class=${tone} onClick=${run}>${label}</button>`)}

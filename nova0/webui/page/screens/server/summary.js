@@ -88,6 +88,8 @@ function Firewall({ server }) {
 
 /** Lists the images that were made from the server, with the actions on them. */
 function Copies({ server, label, rows, empty }) {
+  // A rebuild would leave out the volumes that a plan has saved with the image.
+  const restore = (one) => (/^(daily|weekly)-[0-9a-f]{8}$/.test(one.backup_type) ? (location.hash = `#/servers/${server.id}/backups`) : rebuild([server], one.id));
   const remove = (one) => confirmDelete(t("Delete this image?"), nameOf(one), () => image.delete(`/images/${one.id}`));
   const columns = [
     { title: t("Name"), class: "main", cell: nameOf },
@@ -95,7 +97,7 @@ function Copies({ server, label, rows, empty }) {
     { title: t("Size"), class: "wide", cell: (one) => bytes(one.size), order: (one) => one.size },
     may("member") && buttonsColumn((one) => [
       one.status === "active" && [t("Launch a copy"), () => (location.hash = `#/launch/${one.id}`)],
-      one.status === "active" && supports(server, "rebuild") && [t("Restore"), attempt(() => rebuild([server], one.id)), "destructive"],
+      one.status === "active" && supports(server, "rebuild") && [t("Restore"), attempt(() => restore(one)), "destructive"],
       [t("Delete"), () => remove(one), "destructive"],
     ]),
   ];
@@ -117,7 +119,7 @@ function ImagesAndBackups({ server }) {
         <span>${scheduleOf(one)} <small class="error">${errorsOf(one)[0]}</small></span>
         ${mayPlan && !one.tag && html`<button class="destructive" onClick=${() => removePlan(one)}>${t("Delete the plan")}</button>`}
       </li>`)}</ul>`}
-      ${copies(t("Backups"), true, { title: t("No backups yet."), text: !plans.length && t("A backup plan copies the server's disk every day or week.") })}
+      ${copies(t("Backups"), true, { title: t("No backups yet."), text: !plans.length && t("A backup plan copies the server's disk and volumes every day or week.") })}
     <//>`;
 }
 

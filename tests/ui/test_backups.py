@@ -1,0 +1,41 @@
+"""The plans for the whole cloud and a server's restore points, in Chromium."""
+
+import os
+import re
+import subprocess
+import sys
+
+from axe_playwright_python.sync_playwright import Axe
+from playwright.sync_api import expect
+
+from tests.ui.test_owner import PHONE
+from tests.waiting import wait_until
+
+
+def test_an_administrator_runs_the_plan_and_gets_a_server_back(cloud, visit, tmp_path):
+    server, tab = cloud.running("web"), visit()
+    expect(tab.card("Backup plans")).to_contain_text("No plan protects these servers: web")
+    command = [sys.executable, "-m", "nova0.cli.main", "backup-plan", "add", "--all", "--to", tmp_path / "nas"]
+    variables = {**os.environ, **cloud.controller.options, "NOVA0_STATE_PATH": str(cloud.controller.state)}
+    subprocess.run([*command, "--test-every", "0"], env=variables | {"HOME": str(tmp_path)}, check=True)
+    expect(tab.card("Backup plans")).not_to_contain_text("No plan protects")
+    tab.go("backups")
+    tab.click("Back up now", plan := tab.card("The whole cloud"))
+    expect(plan).to_contain_text("the controller, 1 server, 0 volumes")
+    tab.click("Test now", plan)
+    expect(plan).to_contain_text(re.compile("Not fully tested.*0 passed, 0 failed, 1 not tested", re.S))
+    assert not Axe().run(tab.page).response["violations"]
+
+    tab.go(f"servers/{server}/backups")
+    expect(tab.card("Restore points")).to_contain_text(re.compile(f"{tmp_path}/nas.*Not tested", re.S))
+    phone = visit(**PHONE)
+    for screen in ("backups", f"servers/{server}/backups", "alerts"):
+        phone.go(screen)
+        assert phone.page.evaluate("document.documentElement.scrollWidth <= innerWidth"), screen
+    tab.do("Restore as a copy", {"name": "web2"})
+    expect(tab.card("Recent restores")).to_contain_text(re.compile("No errors.*as web2", re.S))
+    cloud.ask("DELETE", f"/v2.1/servers/{server}")
+    tab.go("backups")
+    tab.do("Restore", within=tab.card("Deleted servers"))
+    wait_until(lambda: {one["name"] for one in cloud.ask("GET", "/v2.1/servers")["servers"]} == {"web", "web2"})
+    expect(tab.card("Deleted servers")).to_have_count(0)
