@@ -52,7 +52,6 @@ nav:
       - how-to/image-stores.md
       - how-to/consoles.md
       - how-to/volumes.md
-      - how-to/volume-backups.md
       - how-to/encrypt-volumes.md
       - how-to/volume-pools.md
       - how-to/lvm.md
@@ -98,6 +97,7 @@ nav:
       - reference/input-files.md
       - reference/web-ui.md
       - reference/alerts.md
+      - reference/backups.md
       - reference/drivers.md
       - reference/guest-hardware.md
       - reference/server-actions.md
