@@ -197,5 +197,7 @@ def test_a_spare_is_skipped_while_another_resource_refers_to_it(world):
 def test_every_table_that_can_refer_to_a_spare_is_checked():
     """Add a new table to warm_pool.REFERENCES, or list it here if a spare cannot pass its rows on to a new server."""
     harmless = {"port_binding", "fixed_address", "router_interface", "vpn", "console_token", "parent_request"}
+    # Only a launched server is backed up, and a spare has no volumes.
+    harmless |= {"restore_point", "volume_backup", "volume_snapshot"}
     columns = {(table, name) for table in declared() for name in ("server_id", "port_id") if name in table._meta.fields}
     assert {table._meta.table_name for table, _ in columns - set(warm_pool.REFERENCES)} == harmless
