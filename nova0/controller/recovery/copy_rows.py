@@ -15,7 +15,6 @@ import msgspec
 from msgspec.structs import replace
 
 from nova0.controller.compute import create, shares
-from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow, ShelvedFirmwareRow
 from nova0.controller.db.network_tables import NetworkRow, PortRow, SecurityGroupRow
 from nova0.controller.network import addresses, allocation, resources, server_ports, sharing
@@ -24,7 +23,7 @@ from nova0.controller.network.revision import ports_changed
 from nova0.controller.recovery import volume_rows
 from nova0.controller.volume import work
 from nova0.controller.volume.operations.recover import RESTORING
-from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
+from nova0.controller.volume.tables import VolumeRow
 from nova0.objects import fields, oci, pci, share
 from nova0.objects.backup import SavedServer, SavedVolume
 from nova0.objects.backup_copy import TEST_PROJECT, CopiedServer, CopyOrder
@@ -137,19 +136,8 @@ def _attach_volumes(order: CopyOrder, server: CopiedServer, left_out: list[str])
         if one.volume_id not in new_ids:
             left_out.append(f"volume {one.volume_id} on {one.device} (it is not in the backup)")
             continue
-        VolumeAttachmentRow.create(
-            volume_id=new_ids[one.volume_id],
-            server_id=server.new_id,
-            status="attached",
-            attached_at=now(),
-            device=one.device,
-            bus=one.bus,
-            boot_index=one.boot_index,
-            tag=one.tag or None,
-            path=one.path,
-            read_only=one.read_only,
-            delete_on_termination=True,  # The workflow corrects this when the copy is complete.
-        )
+        # The workflow corrects `delete_on_termination` when the copy is complete.
+        volume_rows.attach(one, server.new_id, volume_id=new_ids[one.volume_id], delete_on_termination=True)
         mappings.append(
             {
                 "source_type": "volume",

@@ -23,6 +23,7 @@ from nova0.controller.volume.type_tables import VolumeTypeRow
 from nova0.objects.backup import SavedServer, SavedVolume
 from nova0.objects.backup_copy import TEST_PROJECT
 from nova0.objects.recovery import VolumeCopy
+from nova0.objects.volume import AttachedVolume
 
 
 def require_project(project_id: str) -> None:
@@ -137,22 +138,18 @@ def rewrite_attachments(saved: SavedServer) -> list[str]:
                 raise Conflict(f"The project does not have the server's root volume {one.volume_id}.")
             notes.append(f"volume {one.volume_id} is left out, because the project does not have it")
         else:
-            VolumeAttachmentRow.create(
-                id=one.attachment_id,
-                volume_id=volume.id,
-                server_id=instance.uuid,
-                status="attached",
-                attached_at=now(),
-                device=one.device,
-                bus=one.bus,
-                boot_index=one.boot_index,
-                tag=one.tag or None,
-                path=one.path,
-                read_only=one.read_only,
-                delete_on_termination=old.delete_on_termination if old else volume.id in saved.delete_on_termination,
-            )
+            is_deleted_with_server = old.delete_on_termination if old else volume.id in saved.delete_on_termination
+            attach(one, instance.uuid, id=one.attachment_id, delete_on_termination=is_deleted_with_server)
             attachments.settle(volume.id)
     return notes
+
+
+def attach(saved: AttachedVolume, server_id: str, **columns: object) -> None:
+    """Create an attachment like a saved one. `columns` adds or replaces values."""
+    same = {name: getattr(saved, name) for name in ("volume_id", "device", "bus", "boot_index", "path", "read_only")}
+    VolumeAttachmentRow.create(
+        **same | columns, server_id=server_id, status="attached", attached_at=now(), tag=saved.tag or None
+    )
 
 
 def follow_exports(inventory: Inventory, volume_id: str, updated: Collection[str]) -> None:
