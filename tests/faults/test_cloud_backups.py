@@ -1,5 +1,6 @@
 """Real processes with simulated guests run the plans for the whole cloud."""
 
+import fcntl
 import json
 import random
 import re
@@ -8,14 +9,17 @@ import sqlite3
 import subprocess
 import time
 from contextlib import closing
+from functools import partial
 
 import pytest
 
 from nova0.cli.backups import maintenance
 from nova0.cli.backups.repository import Repository
+from nova0.cli.cloud import aws
 from nova0.cli.failure import Failure
 from nova0.cli.machine import processes
 from nova0.cli.output import Progress
+from nova0.controller.backups.runner import WORKER
 from tests import alert_receivers, ceph
 from tests.faults.lab import Machine, boot, download, tracebacks, upload
 from tests.faults.test_controllers import Lab, leader_among
@@ -25,6 +29,7 @@ from tests.waiting import wait_until
 pytestmark = pytest.mark.once
 SOONER = alert_receivers.SOONER | {
     "nova0.controller.backups.runner": "POLL_INTERVAL_S = 0.5",
+    "nova0.controller.compute.backup_health": "CATCH_UP_S = 0",
     "nova0.cli.backups.s3_storage": "MAX_ATTEMPTS = 1",
 }
 
@@ -99,6 +104,12 @@ def test_one_command_protects_a_cloud_and_its_key_restores_it_on_an_empty_machin
     assert finished(admin, admin.post("nova0", *restore)["backup_job"])["errors"] == []
     assert demo.get("compute", f"/servers/{server}")["server"]["status"] == "ACTIVE"
 
+    disk.rename(tmp_path / "genuine")
+    Repository.create(disk, (lab.state / "mesh/root.pub").read_bytes().hex())
+    assert "someone may have replaced" in lab.run("restore", str(disk), "--yes", code=1).stderr
+    shutil.rmtree(disk)
+    (tmp_path / "genuine").rename(disk)
+
     lab.kill()
     shutil.rmtree(lab.state)
     assert "give its recovery key" in lab.run("restore", str(disk), "--yes", code=1).stderr
@@ -118,18 +129,23 @@ def test_a_missed_run_starts_by_itself_and_each_failure_is_an_alert(lab, tmp_pat
     def miss_a_run():
         sql(lab, "UPDATE cloud_backup_plan SET counted_from = counted_from - 3 * 86400")
 
+    def unprotected():
+        return [one["name"] for one in admin.get("nova0", "/unprotected-servers")["servers"]]
+
     admin, disk = lab.cloud(), tmp_path / "nas"
     boot(admin, "web")
     plan = add(lab, disk, "--keep-daily", "0", "--keep-weekly", "0", "--keep-monthly", "0")
     with alert_receivers.webhook(tmp_path / "webhook") as webhook:
         lab.run("alert", "add", webhook.url)
+        assert unprotected() == []
         disk.rename(tmp_path / "unmounted")
         disk.mkdir()
         miss_a_run()
         assert "has no repository" in webhook.wait_for(1)["began"][0]["what"] and not list(disk.iterdir())
+        assert unprotected() == ["web"]
         (tmp_path / "unmounted").rename(disk)
         sql(lab, "UPDATE backup_job SET finished_steady = finished_steady - 3600")
-        assert webhook.wait_for(2)["status"] == "resolved"
+        assert webhook.wait_for(2)["status"] == "resolved" and unprotected() == []
         test = wait_until(lambda: shown(admin, plan)["last_test"], timeout_s=60)
         assert test["status"] == "done" and "0 passed, 0 failed, 1 not tested" in test["summary"]
 
@@ -146,6 +162,45 @@ def test_a_missed_run_starts_by_itself_and_each_failure_is_an_alert(lab, tmp_pat
 
     sql(lab, "INSERT OR REPLACE INTO fact (name, value) VALUES ('ageing_clock', ?)", str(time.time() - 400 * 86400))
     assert "clock may be wrong" in finished(admin, start(admin, plan))["notes"][-1] and len(repository.names()) == 2
+
+
+def test_a_job_that_hangs_gives_way_is_overdue_and_fails_after_four_attempts(lab, tmp_path):
+    def status(job):
+        return admin.get("nova0", f"/backup-jobs/{job['id']}")["backup_job"]["status"]
+
+    admin = lab.cloud()
+    server, plan = boot(admin, "web"), add(lab, tmp_path / "nas", "--test-every", "0")
+    assert finished(admin, start(admin, plan))["errors"] == []
+    [point] = admin.get("nova0", "/restore-points", server_id=server)["restore_points"]
+    with (lab.state / "run/backup-job.lock").open() as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # Backups and tests now wait for ever.
+        test = start(admin, plan, "test")
+        wait_until(lambda: status(test) == "running")
+        restore = admin.post("nova0", f"/restore-points/{point['id']}/restore", {"restore": {"mode": "replace"}})
+        assert finished(admin, restore["backup_job"])["errors"] == []
+        backup = start(admin, plan)
+        wait_until(lambda: (status(backup), status(test)) == ("running", "queued"))
+        assert issues(admin) == []
+        sql(lab, "UPDATE backup_job SET started_at = started_at - 2 * 86400")
+        wait_until(lambda: issues(admin) == ["the backup of the cloud is overdue"], lambda: issues(admin))
+        for interruptions in range(4):
+            running = "SELECT 1 FROM backup_job WHERE uuid = ? AND state = 'running' AND interruptions = ?"
+            wait_until(partial(sql, lab, running, backup["id"], interruptions), timeout_s=60)
+            lab.kill()
+            lab.run("up", "--daemon")
+        assert finished(admin, backup)["errors"] == ["the controller stopped during 4 attempts"]
+    assert finished(admin, test)["errors"] == []
+
+
+def test_a_job_ends_quietly_if_the_controller_stops_before_it_has_sent_the_order():
+    done = subprocess.run(WORKER, input=b'{"kind"', capture_output=True)
+    assert (done.returncode, done.stderr) == (1, b"")
+
+
+def test_a_bucket_of_the_same_cloud_is_refused(lab):
+    keys = aws.environment(lab.cloud())
+    done = lab.run("backup-plan", "add", "--all", "--to", f"{keys['AWS_ENDPOINT_URL_S3']}/backups", code=1, **keys)
+    assert "own buckets cannot hold its backups" in done.stderr
 
 
 @pytest.mark.root

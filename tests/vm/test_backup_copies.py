@@ -5,6 +5,7 @@ import platform
 
 import pytest
 
+from tests import alert_receivers
 from tests.vm.mixed_lab import MixedLab
 from tests.waiting import wait_until
 
@@ -28,6 +29,8 @@ def boot_disk(path, ruins_itself):
 def lab(switch, capability_cache, tiny_image, root_filesystems, tmp_path_factory):
     lab = MixedLab(switch, capability_cache, tiny_image.manifest.parent, hosts=1, drivers="libvirt,lxc")
     lab.backups = tmp_path_factory.mktemp("backups")
+    sooner = {"nova0.cli.backups.boot_test": "boot_test.__defaults__ = (45.0,)"}  # This is a plan's timeout.
+    lab.options |= alert_receivers.overriding(tmp_path_factory.mktemp("sooner"), sooner)
     try:
         lab.start()
         lab.do("flavor", "create", "small", "--cpus", 1, "--memory", "128M", "--disk", "1G")
@@ -99,3 +102,12 @@ def test_a_ruined_boot_sector_fails_and_an_intact_one_passes(lab, tmp_path):
         "ruined": ("failed", "the guest loaded no operating system from its disk in 30 s")
     }
     assert ruined.returncode == 1
+
+    lab.do("rm", "vm", "box")
+    with alert_receivers.webhook(tmp_path / "webhook", ["ip", "netns", "exec", lab.first.namespace]) as webhook:
+        lab.do("alert", "add", webhook.url)
+        lab.do("backup-plan", "add", "--all", "--to", tmp_path / "nightly")
+        lab.do("backup-plan", "run")  # The plan's first backup is followed by a test.
+        # Other issues may come first, because these two guests never request an address.
+        failure = "the test of the backups failed: server ruined does not start"
+        wait_until(lambda: failure in json.dumps(webhook.messages()), webhook.messages, timeout_s=400, interval_s=1)

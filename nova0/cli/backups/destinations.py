@@ -114,9 +114,7 @@ class Opener:
         marker = read_marker(self._storage)
         if marker is None and self.destination.kind != "directory":
             raise Failure(f"{self.destination} has no repository: check the destination")
-        is_remote = self.destination.kind != "directory"  # A plain directory is read without the database.
-        needs_key = self._args.key_file or is_remote or (marker and marker.format == ENCRYPTED)
-        return Repository(self._storage, self._key(marker) if marker and needs_key else "", self._lock_dir)
+        return Repository(self._storage, self._key(marker) if marker else "", self._lock_dir)
 
     def create(self, cluster: str, encrypt: bool | None) -> Repository:
         """Open the repository, or create it. By default, only one in S3 is encrypted."""
@@ -169,10 +167,13 @@ class Opener:
     def _key(self, marker: Marker) -> str:
         if self._args.key_file:
             return self._given_key()
-        for one in self._plans:  # A plan's key also keeps its destination from dropping the encryption.
-            if one.repository_id == marker.id or (
-                marker.format != ENCRYPTED and one.destination == str(self.destination)
-            ):
+        for one in self._plans:
+            if one.recovery_key and marker.format != ENCRYPTED and one.destination == str(self.destination):
+                raise Failure(
+                    f"{self.destination} is not encrypted, but the plan's backups there are: someone may have replaced "
+                    "them. If you trust these backups, move them to another place"
+                )
+            if one.repository_id == marker.id:
                 return one.recovery_key
         if marker.format == ENCRYPTED and sys.stdin.isatty():
             return _parsed_key(_ask(f"Recovery key of {self.destination}: "), "the input")

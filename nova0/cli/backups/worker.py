@@ -124,7 +124,9 @@ class Job:
 def main() -> NoReturn:
     output, report = Output(os.fdopen(os.dup(1), "wb")), Report()
     os.dup2(2, 1)  # Anything that is printed goes to the controller's log.
-    order = msgspec.json.decode(sys.stdin.buffer.readline(), type=Order)
+    if not (line := sys.stdin.buffer.readline()).endswith(b"\n"):
+        sys.exit(1)  # The controller has stopped before it sent the order.
+    order = msgspec.json.decode(line, type=Order)
     os.nice(NICENESS)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     threading.Thread(target=_end_with_the_controller, daemon=True).start()

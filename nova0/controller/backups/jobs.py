@@ -107,6 +107,11 @@ def known_backups(plan: PlanRow) -> list[str]:
     ]
 
 
+def saved_servers() -> set[str]:
+    """Return the IDs of the servers that have a restore point."""
+    return {id for (id,) in DATABASE.rows("SELECT DISTINCT server_id FROM restore_point")}
+
+
 def _needs_retry(backup: JobRow) -> bool:
     """A run that saved nothing is repeated until it works. One that saved a part is repeated once."""
     is_worthwhile = backup.state == "failed" and not (backup.report.backup and backup.cause == "retry")

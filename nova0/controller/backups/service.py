@@ -12,6 +12,7 @@ from nova0.controller.servers import instances
 from nova0.controller.volume.tables import VolumeRow
 from nova0.objects.backup import BACKUP_PROPERTY, is_excluded
 from nova0.objects.backup_plan import JobKind, Restore
+from nova0.objects.states import VmState
 
 MAX_QUEUED_RESTORES = 100
 OMITTED = (
@@ -87,13 +88,23 @@ def points(caller: Caller, server_id: str | None) -> list[PointRow]:
 
 
 def unprotected(caller: Caller, all_projects: bool) -> list[InstanceRow]:
-    """Return the servers that no plan covers. Those in cells are left out, because their sites back them up."""
+    """Return the servers that no plan covers, or that the cloud's plans have tried to save and have no backup of.
+
+    Servers in cells are left out, because their sites back them up.
+    """
     if all_projects and not caller.context.is_admin:
         raise Forbidden("all_projects: only an administrator can list the servers of other projects.")
     scope, values = ("TRUE", ()) if all_projects else ("project_id = ?", (caller.project_id,))
     live = "deleted_at IS NULL AND cell IS NULL AND launched_at IS NOT NULL"  # This omits spares and test copies.
-    rows = InstanceRow.where(
-        f"{scope} AND {live} ORDER BY name, id", *values, names=("uuid", "name", "project_id", "metadata")
-    )
-    covered, has_cloud_plan = backup_plans.protected_servers(), bool(plans.listed())
-    return [row for row in rows if row.uuid not in covered and (not has_cloud_plan or is_excluded(row.metadata or {}))]
+    names = ("uuid", "name", "project_id", "metadata", "launched_at", "vm_state")
+    rows = InstanceRow.where(f"{scope} AND {live} ORDER BY name, id", *values, names=names)
+    covered, saved = backup_plans.protected_servers(), jobs.saved_servers()
+    attempts = [last.started_at if (last := jobs.last(plan, "backup")) else 0 for plan in plans.listed()]
+
+    def has_cloud_plan(row: InstanceRow) -> bool:
+        if not attempts or is_excluded(row.metadata or {}):
+            return False
+        has_no_disks = row.vm_state in (VmState.SHELVED_OFFLOADED, VmState.SOFT_DELETED)
+        return row.uuid in saved or (row.launched_at or 0) > min(attempts) or has_no_disks
+
+    return [row for row in rows if row.uuid not in covered and not has_cloud_plan(row)]
