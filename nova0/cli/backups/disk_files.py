@@ -17,20 +17,24 @@ from nova0.system.packages import install_hint
 def write(path: Path, size: int, extents: Iterable[Extent], disk_format: str = "raw") -> None:
     """Create a file of mode 0600, completely or not at all. A qcow2 file is converted from a sparse raw file."""
     if disk_format != "qcow2":
-        with atomic_file.writing(path) as file:
-            for extent in extents:
-                file.seek(extent.offset)
-                file.write(extent.data)
-            file.truncate(size)
+        _write_raw(path, size, extents, sync=True)
         return
     if shutil.which("qemu-img") is None:
         raise Failure(f"qemu-img is not installed: {install_hint('qemu-utils')}")
     with tempfile.TemporaryDirectory(prefix=".nova0-", dir=path.absolute().parent) as scratch:
         raw, converted = Path(scratch) / "raw", Path(scratch) / "qcow2"
-        write(raw, size, extents)
+        _write_raw(raw, size, extents, sync=False)
         converted.touch(0o600)
         command = ["qemu-img", "convert", "-f", "raw", "-O", "qcow2", str(raw), str(converted)]
         done = subprocess.run(command, capture_output=True, text=True, check=False)
         if done.returncode:
             raise Failure(f"{path} could not be written: {done.stderr.strip()}")
         atomic_file.move(converted, path)
+
+
+def _write_raw(path: Path, size: int, extents: Iterable[Extent], *, sync: bool) -> None:
+    with atomic_file.writing(path, sync=sync) as file:
+        for extent in extents:
+            file.seek(extent.offset)
+            file.write(extent.data)
+        file.truncate(size)

@@ -11,6 +11,7 @@ import zlib
 from typing import IO, Protocol
 
 NONCE_BYTES = 12
+ZSTD_LEVEL = 2  # The default of 3 needs nearly twice the CPU time for programs, and saves about 2 %.
 
 
 class Format(Protocol):
@@ -66,7 +67,7 @@ class Encrypted:
         import zstandard
 
         nonce = os.urandom(NONCE_BYTES)
-        return nonce + self._cipher.encrypt(nonce, zstandard.compress(data), name.encode())
+        return nonce + self._cipher.encrypt(nonce, zstandard.compress(data, ZSTD_LEVEL), name.encode())
 
     def unpack(self, name: str, packed: bytes, max_bytes: int) -> bytes | bytearray:
         import zstandard
