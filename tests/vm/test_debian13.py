@@ -89,14 +89,22 @@ def test_the_demo_runs_a_cloud_that_survives_a_reboot(firewall):
     assert subprocess.run([FRESH, *words], check=False).returncode == 0
 
 
-@pytest.mark.timeout(7200)
-def test_a_container_and_a_machine_return_with_their_data_after_a_reboot_and_a_power_failure():
+def run_with_both_kinds_of_guest(script):
     before = (
         f"scripts/demo --prepare && {INSTALL} lxc e2fsprogs && systemctl mask lxc lxc-net && "
         "nova0 image build tiny --container --output /srv"
     )
-    words = ["--vm", "--one-cpu", "--before", before, "tests/vm/debian13_reboot.sh"]
-    assert subprocess.run([FRESH, *words], check=False).returncode == 0
+    return subprocess.run([FRESH, "--vm", "--one-cpu", "--before", before, script], check=False).returncode
+
+
+@pytest.mark.timeout(7200)
+def test_a_container_and_a_machine_return_with_their_data_after_a_reboot_and_a_power_failure():
+    assert run_with_both_kinds_of_guest("tests/vm/debian13_reboot.sh") == 0
+
+
+@pytest.mark.timeout(7200)
+def test_an_orderly_reboot_sends_no_alert_and_both_guests_are_measured():
+    assert run_with_both_kinds_of_guest("tests/vm/debian13_alerts.sh") == 0
 
 
 def test_containers_are_limited_and_isolated():
