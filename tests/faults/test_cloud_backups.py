@@ -107,6 +107,8 @@ def test_one_command_protects_a_cloud_and_its_key_restores_it_on_an_empty_machin
     disk.rename(tmp_path / "genuine")
     Repository.create(disk, (lab.state / "mesh/root.pub").read_bytes().hex())
     assert "someone may have replaced" in lab.run("restore", str(disk), "--yes", code=1).stderr
+    assert "someone may have replaced" in lab.run("backup", "verify", str(disk), code=1).stderr
+    assert lab.json("backup", "list", str(disk))["backups"] == []
     shutil.rmtree(disk)
     (tmp_path / "genuine").rename(disk)
 
@@ -123,6 +125,28 @@ def test_one_command_protects_a_cloud_and_its_key_restores_it_on_an_empty_machin
     lab.run("restore", str(disk), "--disks")
     assert lab.guests() == [server] and download(admin, image) == b"the only copy"
     assert finished(admin, start(admin, plan))["errors"] == [] and issues(admin) == []
+
+
+def test_a_shelved_server_is_not_unprotected_because_its_image_is_saved(lab, tmp_path):
+    def status():
+        return admin.get("compute", f"/servers/{server}")["server"]["status"]
+
+    def unprotected():
+        return [one["name"] for one in admin.get("nova0", "/unprotected-servers")["servers"]]
+
+    admin = lab.cloud()
+    server = boot(admin, "web")
+    admin.post("compute", f"/servers/{server}/action", {"shelve": None})
+    wait_until(lambda: status() == "SHELVED_OFFLOADED")
+    assert unprotected() == ["web"]
+    assert finished(admin, start(admin, add(lab, tmp_path / "nas", "--test-every", "0")))["errors"] == []
+    assert unprotected() == []
+
+
+def test_a_plain_repository_is_opened_while_postgresql_is_unreachable(tmp_path):
+    Repository.create(tmp_path / "nas", "00")
+    machine = Machine(tmp_path / "lab1", NOVA0_STORE=f"postgresql://nova0@/nova0?host={tmp_path}")
+    assert "has no backup" in machine.run("backup", "verify", str(tmp_path / "nas"), code=1).stderr
 
 
 def test_a_missed_run_starts_by_itself_and_each_failure_is_an_alert(lab, tmp_path):

@@ -31,9 +31,11 @@ def backup(args: argparse.Namespace) -> int:
     result: dict[str, Any] = {"directory": (path := str(opener.destination))}
     lines: list[str] = []
     try:
-        repository = _save(args, opener, progress, result) if args.all else opener.open()
         if args.all:
+            repository = _save(args, opener, progress, result)
             lines += [saving.describe(result), *result["notes"], *(f"NOT SAVED: {line}" for line in result["failed"])]
+        else:
+            repository = opener.open(only_to_list=not (args.verify or args.prune))
         if args.verify:
             result["damaged"] = maintenance.verify(repository, progress)
             lines += result["damaged"] or [f"verified {counted(len(repository.names()), 'backup')}: no damage"]

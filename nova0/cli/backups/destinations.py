@@ -109,12 +109,17 @@ class Opener:
         except msgspec.ValidationError as error:
             raise Failure(f"the S3 credentials are invalid: {error}") from None
 
-    def open(self) -> Repository:
-        """Open an existing repository. Raise Failure or OSError."""
+    def open(self, *, only_to_list: bool = False) -> Repository:
+        """Open an existing repository. Raise Failure or OSError.
+
+        An unencrypted repository that has taken the place of a plan's encrypted one can only be listed.
+        """
         marker = read_marker(self._storage)
         if marker is None and self.destination.kind != "directory":
             raise Failure(f"{self.destination} has no repository: check the destination")
-        return Repository(self._storage, self._key(marker) if marker else "", self._lock_dir)
+        if marker is None or (only_to_list and marker.format != ENCRYPTED and not self._args.key_file):
+            return Repository(self._storage, "", self._lock_dir)
+        return Repository(self._storage, self._key(marker), self._lock_dir)
 
     def create(self, cluster: str, encrypt: bool | None) -> Repository:
         """Open the repository, or create it. By default, only one in S3 is encrypted."""
