@@ -23,6 +23,7 @@ from nova0.mesh.membership.signals import Signals
 from nova0.mesh.membership.this_node import ThisNode
 from nova0.mesh.streams.sockets import StreamSockets
 from nova0.mesh.trust.certificate import Tombstone
+from nova0.mesh.trust.epochs import Epochs
 from nova0.mesh.trust.keys import key_name, key_text
 from nova0.mesh.trust.tombstones import eviction_text
 from nova0.system.threads import offload
@@ -42,8 +43,9 @@ class Eviction:
         pubsub: PubSub,
         streams: StreamSockets,
         signals: Signals,
+        epochs: Epochs,
     ) -> None:
-        self._this, self._roster, self._signals = this, roster, signals
+        self._this, self._roster, self._signals, self._epochs = this, roster, signals, epochs
         self._call_server, self._pubsub, self._streams = call_server, pubsub, streams
         self._set = roster.tombstones
         self._differs: dict[str, tuple[float, float]] = {}  # node -> (when to show ours, pause after that)
@@ -139,6 +141,7 @@ class Eviction:
             wire.SignedTombstones(self._set.summary, [self._set.signed_one(tombstone.key) for tombstone in new]), others
         )
         for peer in went:
+            self._epochs.forget(peer.node)
             self._differs.pop(peer.node, None)
             if peer.link is not None:
                 peer.link.evict(peer.detail)

@@ -125,7 +125,7 @@ class NodeParts:
         presence = self.presence = Presence(
             this, roster, self._listeners, (server, casts, self.streams), self.peer_finder, liveness
         )
-        eviction = self.eviction = Eviction(this, roster, server, casts, self.streams, signals)
+        eviction = self.eviction = Eviction(this, roster, server, casts, self.streams, signals, stores.epochs)
         rotation = self.key_rotation = machine_key_rotation.MachineKeyRotation(
             this, roster, client, server, eviction, presence
         )

@@ -75,6 +75,10 @@ class Epochs:
                 callback(node)
         return True
 
+    def forget(self, node: str) -> None:
+        """Drop the claim of an evicted node. Another machine may take its name, and counts its starts from one."""
+        self._claims.pop(node, None)
+
     def refusal(self, node: str) -> str:
         """Return why a node is no longer the leader, or "" if it is, or has never claimed to be."""
         epoch = self._claims.get(node, (0, _FOLLOWS))[1]
