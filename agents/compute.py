@@ -373,8 +373,9 @@ class ComputeAgent(ComputeAPI):
 
     @every(300)
     def run_pending_deletes(self) -> None:
-        """Remove what is left of guests whose delete was cut short."""
+        """Remove what is left of guests whose delete was cut short, and abandoned copies of disks."""
         adopt.finish_deletes(self._guests)
+        disks.drop_abandoned_transfers(self._guests)
 
     @every(300)
     def clean_templates(self) -> None:

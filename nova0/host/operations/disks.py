@@ -7,7 +7,9 @@ late it comes. Copies on their way lie in `Guests.transfers`, where the hypervis
 from __future__ import annotations
 
 import errno
+import logging
 import os
+import re
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -27,9 +29,13 @@ from nova0.mesh.streams.offers import fetch_offered
 from nova0.objects.errors import DriverError, ImageUnusable, InstanceNotFound, NoSpace, NotSupported, Stale
 from nova0.objects.fields import STRIDE
 from nova0.objects.instance import Instance, blank_prefix
-from nova0.system import atomic_file
+from nova0.system import atomic_file, clock
 from nova0.system.crashpoints import crash_point
 from nova0.system.threads import offload
+
+LOG = logging.getLogger(__name__)
+ABANDONED_AFTER_S = 3 * 86_400
+_COPY_NAME = re.compile(r"[0-9a-f-]{36}-[0-9a-f]{16}(\.out|\.part)?")
 
 
 def export(guests: Guests, uuid: str, generation: int, disk: str, copy: str, is_snapshot: bool = False) -> str:
@@ -191,6 +197,17 @@ def transfer(guests: Guests, uuid: str, copy: str) -> Path:
     """Where such a file is on its way; it goes with its server."""
     ownership.passage(guests.transfers)
     return guests.transfers / f"{checked_uuid(uuid)}-{copy}"
+
+
+def drop_abandoned_transfers(guests: Guests) -> None:
+    """Remove the copies that have existed for ABANDONED_AFTER_S. A restored database may not know their operations."""
+    now, before = clock.ticks(), guests.transfers_seen
+    copies = [path for path in guests.transfers.glob("*") if _COPY_NAME.fullmatch(path.name)]
+    guests.transfers_seen = {path: before.get(path, now) for path in copies}
+    for path, since in list(guests.transfers_seen.items()):
+        if now - since > ABANDONED_AFTER_S and not guests.locks.held(path.name[:36]):
+            LOG.warning("%s: removing the abandoned copy %s", guests.host, path)
+            offload(path.unlink, missing_ok=True)
 
 
 def _drop_transfer(guests: Guests, uuid: str, copy: str) -> None:
