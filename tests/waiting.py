@@ -10,6 +10,7 @@ import gevent
 
 T = TypeVar("T")
 MAX_PAUSE_S = 1.0
+BACKOFF = 0.0  # A pause is at least this fraction of the time waited. In the simulation, only polls cost time.
 
 
 def wait_until(
@@ -26,7 +27,7 @@ def wait_until(
     `what`. If `what` is callable, it is evaluated at that moment, so it can report a log or the last state.
     """
     __tracebackhide__ = True
-    deadline = time.monotonic() + timeout_s
+    deadline = (began := time.monotonic()) + timeout_s
     while True:
         # The clock is read first, so that a process that was stalled past the deadline still polls once more.
         polled_at = time.monotonic()
@@ -35,4 +36,4 @@ def wait_until(
         if polled_at >= deadline:
             detail = what() if callable(what) else what
             raise AssertionError(f"Timed out after {timeout_s:g} s waiting for: {detail or condition}")
-        gevent.sleep(max(interval_s, min(time.monotonic() - polled_at, MAX_PAUSE_S)))
+        gevent.sleep(max(interval_s, BACKOFF * (polled_at - began), min(time.monotonic() - polled_at, MAX_PAUSE_S)))

@@ -54,9 +54,9 @@ class Machine:
         assert code in (None, done.returncode), f"{words}: {done.returncode}\n{done.stdout}\n{done.stderr}"
         return done
 
-    def json(self, *words: str) -> Any:
+    def json(self, *words: str, code: int | None = 0) -> Any:
         """Run a command with --json and return its decoded output."""
-        return json.loads(self.run(*words, "--json").stdout)
+        return json.loads(self.run(*words, "--json", code=code).stdout)
 
     def remove(self) -> None:
         """Stop this machine's processes and remove its state."""

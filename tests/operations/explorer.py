@@ -31,7 +31,7 @@ def explore(cloud: Client, seed: int, operations: int, faults: list[Fault], serv
             elif rng.random() < 0.05:  # whether it fits or not: a delete or a hard reboot ends what is under way
                 name = rng.choice([name for name, case in CASES.items() if name != "boot" and case.drawn])
             else:
-                name = "" if task else rng.choice(_fitting(vm_state))
+                name = "" if task else rng.choice(fitting(vm_state))
             if name and CASES[name].ask(cloud, uuid).status in (200, 202, 204):
                 acknowledged[name] += 1
             gevent.sleep(rng.uniform(0, 6 * cloud.pause_s))
@@ -52,7 +52,7 @@ def explore(cloud: Client, seed: int, operations: int, faults: list[Fault], serv
     return acknowledged
 
 
-def _fitting(vm_state: str) -> list[str]:
+def fitting(vm_state: str) -> list[str]:
     def fits(kind: str) -> bool:
         rules = [task.allowed for action in kinds.known()[kind].actions for task in action.tasks().values()]
         return any(vm_state in (rule.vm_states or ("error",)) for rule in rules) if rules else vm_state == "active"

@@ -1,0 +1,160 @@
+"""A simulated lab of three machines, which an operator runs with the real commands."""
+
+import json
+import shutil
+import signal
+import time
+from contextlib import contextmanager
+
+import gevent
+from gevent.pywsgi import WSGIServer
+
+from nova0.controller.db.operation_tables import UNFINISHED
+from nova0.host.virt.fake import FakeDriver
+from nova0.objects.states import PowerState
+from tests.contract.lab import Lab
+from tests.simulation.system import loop
+from tests.simulation.system.files import HYPERVISOR_FILE
+from tests.simulation.system.kernel import KERNEL
+from tests.waiting import wait_until
+
+RESTART_PAUSE_S = 5.0  # The systemd unit waits this long before it repeats a failed start.
+START_WITHIN_S = 300
+IDLE_TIMERS_S, AWAKE_S = 14, 10
+ON = (PowerState.RUNNING, PowerState.PAUSED)
+
+
+class Webhook:
+    """Receives the alerts. `open` has the issues that have begun and not ended."""
+
+    def __init__(self):
+        self.began, self.open = [], {}
+        self._server = WSGIServer(("127.0.0.1", 0), self._receive, log=None)
+        self._server.start()
+        self.url = f"http://127.0.0.1:{self._server.server_port}/"
+
+    def _receive(self, environ, start_response):
+        message = json.loads(environ["wsgi.input"].read())
+        KERNEL.note(f"alert: {message['text']}")
+        KERNEL.counts["alerts"] += 1
+        self.began += message["began"]
+        self.open |= {one["id"]: one for one in message["began"]}
+        for one in message["ended"]:
+            self.open.pop(one["id"], None)
+        start_response("200 OK", [])
+        return []
+
+
+class Cloud(Lab):
+    """lab1 begins as the controller, lab2 and lab3 are hosts, and lab3 is also the standby."""
+
+    def __init__(self, **options):
+        super().__init__(KERNEL.root, **options)
+        self.standby, self.webhook, self.fenced = self.machine("lab3"), Webhook(), set()
+        self.on_rollback = []  # Each function gets the moment to which the database has returned.
+        self.rollbacks, self.is_rolling_back = 0, False
+        self._watch_guests()
+
+    @property
+    def hosts(self):
+        return [one for one in self.machines if (one.state / "host-options.json").exists()]
+
+    def start(self):
+        super().start()
+        self.standby.join(self.controller.run("token").stdout)
+        self.admin.call("POST", "/nova0/v1/alert-destinations", {"alert_destination": {"url": self.webhook.url}})
+        self.add_standby(self.standby)
+
+    def issues(self):
+        return self.admin.call("GET", "/nova0/v1/health-issues")["health_issues"]
+
+    def status_of(self, server):
+        return self.admin.call("GET", f"/v2.1/servers/{server}")["server"]["status"]
+
+    def is_connected(self):
+        members = {one["node"]: one["status"] for one in self.controller.ask("members") or ()}
+        return all(members.get(f"{one.name}/host") == "up" for one in self.hosts)
+
+    def operations(self):
+        return self.sql(f"SELECT kind, subject, step, error FROM operation WHERE state IN {UNFINISHED}")
+
+    @contextmanager
+    def rolling_back(self, moment):
+        """Surround a return of the database to `moment`, and tell the workloads."""
+        self.is_rolling_back = True
+        yield
+        self.is_rolling_back, self.rollbacks = False, self.rollbacks + 1
+        for callback in self.on_rollback:
+            callback(moment)
+
+    def guests(self, machine):
+        path = machine.state / HYPERVISOR_FILE
+        return json.loads(path.read_text()) if path.exists() else {}
+
+    def process(self, machine, name):
+        return next((one for one in KERNEL.processes.values() if one.name == f"{machine.name}/{name}"), None)
+
+    def power_off(self, machine):
+        KERNEL.computer(machine.name).power_off()
+        if guests := self.guests(machine):
+            off = {uuid: one | {"power": PowerState.SHUTDOWN} for uuid, one in guests.items() if one["power"] in ON}
+            (machine.state / HYPERVISOR_FILE).write_text(json.dumps(guests | off))
+
+    def power_on(self, machine):
+        """Start nova0 as the systemd unit does, until it runs or the power fails again."""
+        if not (computer := KERNEL.computer(machine.name)).is_on:
+            computer.power_on()
+        deadline = time.monotonic() + START_WITHIN_S
+        while computer.is_on and (done := machine.run("up", "--daemon", "--no-seed", code=None)).returncode:
+            KERNEL.note(f"{machine.name} has not started: {done.stderr}")
+            assert time.monotonic() < deadline, f"{machine.name} does not start: {done.stderr}"
+            gevent.sleep(RESTART_PAUSE_S)
+
+    def skip(self, seconds):
+        """Skip idle time as a suspended machine does, and let the periodic tasks that it has passed run once."""
+        KERNEL.suspend(seconds)
+        loop.expire_timers(IDLE_TIMERS_S)
+        gevent.sleep(AWAKE_S)
+
+    def wipe(self, machine):
+        """Replace a machine that is off with an empty one of the same name."""
+        shutil.rmtree(machine.state)
+        KERNEL.computer(machine.name).power_on()
+
+    def add_standby(self, machine):
+        self.standby = machine
+        self.controller.run("standby", "add", machine.name)
+        self.wait_for_copy()
+
+    def wait_for_copy(self):
+        moment = time.monotonic()
+        wait_until(lambda: (self.copied_until() or 0) > moment, "the standby has a current copy", 120, 1)
+
+    def copied_until(self):
+        """Return the time up to which the standby claims to have every change."""
+        asked_at, status = time.monotonic(), self.standby.ask("replica.status", "host") or {}
+        return None if status.get("age_s") is None else asked_at - status["age_s"]
+
+    def signal(self, machine, number):
+        for name in ("supervise", "controller", "host"):
+            if process := self.process(machine, name):
+                process.send_signal(number)
+
+    def kill(self, machine):
+        self.signal(machine, signal.SIGKILL)
+
+    def _watch_guests(self):
+        """Check after each change of any guest that no server runs twice, and that no volume is used twice."""
+        save = FakeDriver._save
+
+        def checked(driver):
+            save(driver)
+            users = {}
+            for machine in self.hosts:
+                for uuid, guest in self.guests(machine).items():
+                    is_running = guest["power"] in ON and guest["migration"] != "held"
+                    for used in {uuid, *guest["volumes"].values()} if is_running else ():
+                        if (other := users.setdefault(used, (machine.name, uuid))) != (machine.name, uuid):
+                            KERNEL.fail(f"{used} is in use twice: by {other} and by {machine.name, uuid}")
+
+        FakeDriver._save = checked

@@ -1,0 +1,125 @@
+"""The faults that end by themselves. Each is a context manager for a cloud, a machine and a random generator."""
+
+import signal
+import time
+from contextlib import contextmanager
+from itertools import product
+
+from nova0.system import crashpoints
+from tests.simulation.system import network
+from tests.simulation.system.kernel import KERNEL
+
+DAY_S = 86_400
+CLOCK_ERRORS_S = (-400 * DAY_S, -DAY_S, -400, 400, DAY_S, 400 * DAY_S, None)  # None resets the clock to 1970.
+
+
+class _AnyName:
+    __hash__ = None
+
+    def __eq__(self, _):
+        return True
+
+
+def _any_process(cloud, machine, rng):
+    running = [one for name in ("controller", "host") if (one := cloud.process(machine, name))]
+    return running and rng.choice(running)
+
+
+@contextmanager
+def kill(cloud, machine, rng):
+    """Kill a process, which its supervisor starts again."""
+    if process := _any_process(cloud, machine, rng):
+        process.send_signal(signal.SIGKILL)
+    yield
+
+
+@contextmanager
+def crash(cloud, machine, rng):
+    """Kill a process at one of the next crash points that it passes."""
+    if process := _any_process(cloud, machine, rng):
+        process.assign(vars(crashpoints), _at=_AnyName(), _left=rng.randint(1, 8))
+    yield
+    if process:
+        process.assign(vars(crashpoints), _at="")
+
+
+@contextmanager
+def power_cut(cloud, machine, rng):
+    cloud.power_off(machine)
+    yield
+    cloud.power_on(machine)
+
+
+@contextmanager
+def freeze(cloud, machine, rng):
+    cloud.signal(machine, signal.SIGSTOP)
+    yield
+    cloud.signal(machine, signal.SIGCONT)
+
+
+@contextmanager
+def _separated(machine, others):
+    pairs = {frozenset((machine.name, one.name)) for one in others}
+    KERNEL.partitions |= pairs
+    KERNEL.network_changed()
+    yield
+    KERNEL.partitions -= pairs
+    KERNEL.network_changed()
+
+
+def isolation(cloud, machine, rng):
+    return _separated(machine, [one for one in cloud.machines if one is not machine])
+
+
+def partition(cloud, machine, rng):
+    """Cut the link between two machines, which both still reach the third."""
+    return _separated(machine, [rng.choice([one for one in cloud.machines if one is not machine])])
+
+
+@contextmanager
+def slow_link(cloud, machine, rng):
+    KERNEL.computer(machine.name).delay_s = rng.choice((0.02, 0.2, 1.0))
+    yield
+    KERNEL.computer(machine.name).delay_s = 0.0
+
+
+@contextmanager
+def bad_network(cloud, machine, rng):
+    """Lose and repeat messages between all machines."""
+    network.FAULTS.loss, network.FAULTS.repetition = rng.choice((0.01, 0.1)), 0.1
+    yield
+    network.FAULTS.loss = network.FAULTS.repetition = 0.0
+
+
+@contextmanager
+def full_disk(cloud, machine, rng):
+    KERNEL.computer(machine.name).is_full = True
+    yield
+    KERNEL.computer(machine.name).is_full = False
+
+
+@contextmanager
+def wrong_clock(cloud, machine, rng):
+    KERNEL.computer(machine.name).set_clock(rng.choice(CLOCK_ERRORS_S) or 600 - time.time())
+    yield
+    KERNEL.computer(machine.name).set_clock(0)
+
+
+TRANSIENT = (
+    kill,
+    crash,
+    crash,
+    power_cut,
+    freeze,
+    isolation,
+    partition,
+    slow_link,
+    bad_network,
+    full_disk,
+    wrong_clock,
+)
+
+
+def lasting(cloud):
+    """Return the failures that must cause an alert. A host with the fake driver does not report its own disk."""
+    return [*product((power_cut, freeze, isolation), cloud.machines), (full_disk, cloud.controller)]
