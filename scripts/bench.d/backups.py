@@ -4,7 +4,7 @@ The data is a volume of a running virtual machine, and restic reads that volume'
 The rest consists of this machine's programs and libraries, with other byte values in each repetition so that nothing
 is stored twice. The later backup follows a change of 1 % of the data, in pieces of 1 MiB at random places.
 
-Each command starts with its files evicted from the page cache, and ends when its output is on the disk. nova0's restore
+Each command starts with a cold cache, and ends when its output is on the disk. nova0's restore
 ends when the deleted volume is available again. Memory is the peak anonymous memory of all the cloud's processes, above
 that before the backup. A client lists the servers about 20 times a second during nova0's backups.
 """

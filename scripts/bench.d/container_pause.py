@@ -32,7 +32,7 @@ GOAL_S, TIMEOUT_S = 1.0, 3600
 SLOTS = (16 << 20) // database_writer.PAGE
 
 
-def measure(lab: MixedLab, size_mb: int, backups: Path) -> list[str]:
+def measure(lab: MixedLab, size_mb: int, backups: Path, with_image: bool) -> list[str]:
     def do(*words: str) -> str:
         return lab.nova0("lab1", *words, timeout_s=TIMEOUT_S)
 
@@ -52,11 +52,11 @@ def measure(lab: MixedLab, size_mb: int, backups: Path) -> list[str]:
     do("exec", "box", "dd", "if=/dev/urandom", "of=/database", "bs=1M", f"count={size_mb}", "conv=fsync")
     lab.shell("box", database_writer.command(SLOTS, 0))
     rows = []
-    for name, command in {
+    commands = {
         "`nova0 snapshot create`": lambda: do("snapshot", "create", "box", "one"),
-        "`nova0 backup --all`": lambda: do("backup", "--all", str(backups)),
-        "`createImage`": image,
-    }.items():
+        "`nova0 backup --all --encrypt`": lambda: do("backup", "--all", "--encrypt", str(backups)),
+    }
+    for name, command in (commands | ({"`createImage`": image} if with_image else {})).items():
         lab.shell("box", ": >/dev/delays")
         start = time.perf_counter()
         command()
@@ -71,7 +71,8 @@ def measure(lab: MixedLab, size_mb: int, backups: Path) -> list[str]:
 def main() -> None:
     parser = argparse.ArgumentParser(prog="scripts/bench container_pause", description=__doc__)
     parser.add_argument("--size", type=int, default=10240, metavar="MIB", help="the size of the file (default: 10240)")
-    if (size_mb := parser.parse_args().size) < 32:
+    parser.add_argument("--image", action="store_true", help="also create an image, which takes much longer")
+    if (size_mb := (args := parser.parse_args()).size) < 32:
         parser.error("--size must be at least 32")
     switch = Switch(f"n0b{os.getpid()}")
     with tempfile.TemporaryDirectory() as scratch:
@@ -82,7 +83,7 @@ def main() -> None:
         try:
             lab.start()
             lab.do("image", "add", image, "--name", "tiny")
-            rows = measure(lab, size_mb, work / "backups")
+            rows = measure(lab, size_mb, work / "backups", args.image)
         finally:
             lab.end()
             switch.close()
