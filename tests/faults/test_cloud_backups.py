@@ -180,6 +180,7 @@ def test_a_missed_run_starts_by_itself_and_each_failure_is_an_alert(lab, tmp_pat
         stored[len(stored) // 2] ^= 1
         block.write_bytes(stored)
         assert "the database cannot be opened" in lab.run("backup-plan", "run", "--test", code=1).stdout
+        assert "the last test failed" in lab.run("backup-plan", "list").stdout
         assert "blocks are missing or damaged" in webhook.wait_for(3)["began"][0]["what"]
         miss_a_run()
         assert webhook.wait_for(4, 120)["status"] == "resolved" and first not in repository.names()

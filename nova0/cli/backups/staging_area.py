@@ -21,7 +21,7 @@ def reserved(state_path: Path) -> Iterator[None]:
     directory = staging.directory(state_path)
     with atomic_file.locked(staging.lock_path(state_path)) as held:
         if not held:
-            raise Failure("another restore is running: wait until it has ended")
+            raise Failure("another restore is running, or a plan is testing a backup: try again in a few minutes")
         shutil.rmtree(directory, ignore_errors=True)
         directory.mkdir(mode=0o700)
         try:

@@ -43,7 +43,7 @@ def run(args: argparse.Namespace) -> int:
         columns = ["PLAN", *(["PROJECT"] if args.all else []), "TARGET", "PERIOD", "KEEP", "LAST", "ERROR"]
         show_table(columns, rows, below="ERROR")
     else:
-        print("no backup plans: create one with `nova0 backup-plan add SERVER`")
+        print("no backup plans: create one with `nova0 backup-plan add SERVER`, or with `--all --to DESTINATION`")
     with suppress(Failure):  # The controller may be of an earlier release.
         if bare := [
             one["name"] for one in cloud.get("nova0", "/unprotected-servers", all_projects=args.all)["servers"]
@@ -54,7 +54,8 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _cloud_row(plan: dict[str, Any], with_project: bool) -> list[Any]:
-    jobs = [job for job in (plan["last_backup"], plan["last_test"]) if job]
+    jobs = {"": plan["last_backup"], "the last test failed: ": plan["last_test"]}
+    errors = [prefix + job["errors"][0] for prefix, job in jobs.items() if job and job["errors"]]
     return [
         plan["id"][:8],
         *(["-"] if with_project else []),
@@ -62,9 +63,7 @@ def _cloud_row(plan: dict[str, Any], with_project: bool) -> list[Any]:
         plan["period"],
         "/".join(str(plan[f"keep_{one}"]) for one in ("last", "daily", "weekly", "monthly")),
         plan["last_backup"]["finished_at"] if plan["last_backup"] else "not yet",
-        "paused until `nova0 store accept`"
-        if plan["paused"]
-        else "; ".join(e for job in jobs for e in job["errors"][:1]),
+        "paused until `nova0 store accept`" if plan["paused"] else "; ".join(errors),
     ]
 
 
