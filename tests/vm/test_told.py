@@ -9,6 +9,7 @@ import signal
 import subprocess
 from collections.abc import Iterator
 
+import gevent
 import pytest
 
 from tests.vm.test_three_hosts import Lab
@@ -94,12 +95,16 @@ def test_libvirtd_killed_or_without_its_socket_is_back(lab: Lab) -> None:
 def test_a_guest_without_room_is_shown_paused_and_why_and_goes_on_by_itself(lab: Lab) -> None:
     filler = lab.first.state_dir / "instances" / "filler"
     subprocess.run(["dd", "if=/dev/zero", f"of={filler}", "bs=1M"], capture_output=True)
-    writes = "(dd if=/dev/zero of=/root/big bs=1M count=40; sync) >/dev/null 2>&1 &"
-    lab.nova0("lab1", "ssh", "one", writes, check=False, timeout_s=30)
-    wait_until(lambda: lab.servers()["one"]["status"] == "PAUSED", "it is shown paused")
-    assert re.search(r"no space for .*: free space on this host", lab.servers()["one"]["reason"])
-    filler.unlink()
+    # The guest can pause at any write, even before SSH has logged in, so the session may end only after it continues.
+    writes = "dd if=/dev/zero of=/root/big bs=1M count=40; sync"
+    session = gevent.spawn(lab.nova0, "lab1", "ssh", "one", writes, check=False, timeout_s=180)
+    try:
+        wait_until(lambda: lab.servers()["one"]["status"] == "PAUSED", "it is shown paused")
+        assert re.search(r"no space for .*: free space on this host", lab.servers()["one"]["reason"])
+    finally:
+        filler.unlink()
     wait_until(lambda: lab.servers()["one"]["status"] == "ACTIVE", "it goes on")
+    session.get()
     assert answers(lab)
 
 
@@ -118,6 +123,7 @@ def test_a_guest_that_got_no_address_is_not_said_to_be_ready(lab: Lab) -> None:
 
 
 def test_a_kernel_that_panics_is_shown_with_its_last_words(lab: Lab) -> None:
-    lab.nova0("lab1", "ssh", "one", "(sleep 1; echo c >/proc/sysrq-trigger) >/dev/null 2>&1 &", check=False)
+    after_logout = "(while kill -0 $PPID; do sleep 1; done; echo c >/proc/sysrq-trigger) >/dev/null 2>&1 &"
+    lab.nova0("lab1", "ssh", "one", after_logout)
     wait_until(lambda: lab.servers()["one"]["status"] == "SHUTOFF", "it is shown off")
     assert "the guest's kernel panicked (sysrq triggered crash)" in lab.servers()["one"]["reason"]
