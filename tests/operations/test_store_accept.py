@@ -319,3 +319,19 @@ def test_a_hosts_record_cannot_attach_the_volume_of_another_project(world):
     record.instance = msgspec.structs.replace(record.instance, volumes=(forged,))
     assert f"volume {other} is left out" in accept(world)[server].detail
     assert world.volume(other)["status"] == "available"
+
+
+def test_a_server_that_was_unshelved_after_the_backup_does_not_run_twice_and_its_image_is_released(world):
+    server = world.boot()
+    world.do(server, "shelve")
+    restore = snapshot(world)
+    world.do(server, "unshelve", {"host": "lab2"})
+    restore()
+    [(image,)] = world.sql("SELECT shelved_image_id FROM instance")
+    world.compare()
+    asked = world.act(server, "unshelve", {"host": "lab3"})
+    assert world.rested(server)["status"] == "SHELVED_OFFLOADED" and "already on lab2" in world.outcome(asked)[1]
+    assert [one.host for one in missing.issues(world.services)] == ["lab2"]
+    assert outcomes(accept(world)) == {server: ("moved", True)} and missing.issues(world.services) == []
+    assert world.request("DELETE", f"/image/v2/images/{image}").status_code == 204
+    assert_consistent(world)

@@ -18,6 +18,7 @@ from nova0.cli.machine import mesh_door, processes, settings
 from nova0.cli.machine import role as roles
 from nova0.cli.output import age, counted
 from nova0.cli.store import accepting, access
+from nova0.controller.compute.hosts import outdated_servers
 from nova0.controller.db import witness
 from nova0.mesh.cluster import machine_key_rotation
 from nova0.mesh.liveness.heartbeats import HEARTBEAT_S
@@ -101,6 +102,8 @@ def _install(files: store_copy.Files, role: roles.Role, state_path: Path, epoch:
     witness.path_of(state_path).unlink(missing_ok=True)
     with files.current(record).open("rb") as source, atomic_file.writing(witness.store_of(state_path)) as target:
         shutil.copyfileobj(source, target)
+    with access.connected(witness.store_of(state_path), write=True) as store, store.alone():
+        outdated_servers.mark_unfinished()
     for process in role.runs:
         epochs.save(mesh_dir, process, epochs.Term(epoch, identity.joined_as(mesh_dir)))
     (state_path / paths.DEMOTED_MARKER).unlink(missing_ok=True)

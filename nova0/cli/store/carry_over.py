@@ -17,6 +17,7 @@ import peewee
 from nova0.cli.failure import Failure
 from nova0.cli.store import access
 from nova0.controller.backups import plans
+from nova0.controller.compute.hosts import outdated_servers
 from nova0.controller.data_files import audit
 from nova0.controller.db import witness
 from nova0.controller.db.migrations import runner
@@ -48,6 +49,7 @@ class CarryOver:
                 self._warn(str(reason))
             with backup.alone():
                 lineage.record_restore(self.made_at)
+                outdated_servers.mark_unfinished()
                 plans.pause()
 
     def _apply(self, replaced: Connection, backup: Connection) -> None:

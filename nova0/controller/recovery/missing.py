@@ -6,7 +6,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.compute.hosts import outdated_servers
+from nova0.controller.db.compute_tables import InstanceRow, KeptCopyRow
 from nova0.controller.db.operation_tables import FactRow
 from nova0.controller.health.issues import Issue
 from nova0.controller.services import Services
@@ -42,8 +43,21 @@ def titles() -> list[str]:
 
 
 def issues(services: Services) -> list[Issue]:
-    """Return one health issue for each missing resource. This function opens its own transaction."""
-    return [Issue("controller", f"no host has the data of {one}", REMEDY) for one in services.store.read(titles)]
+    """Return one health issue for each missing resource, and for each guest that the database has lost track of.
+
+    This function opens its own transaction."""
+    lost, untracked = services.store.read(lambda: (titles(), _untracked()))
+    return [Issue("controller", f"no host has the data of {one}", REMEDY) for one in lost] + untracked
+
+
+def _untracked() -> list[Issue]:
+    found = []
+    for copy in KeptCopyRow.where("host IN (SELECT host FROM host WHERE NOT forced_down)"):
+        rows = InstanceRow.where("uuid = ? AND deleted_at IS NULL", copy.instance_uuid, names=("name",))
+        if rows and outdated_servers.is_marked(copy.instance_uuid):
+            what = f"the database does not use the copy of server {rows[0].name} that this host has"
+            found.append(Issue(copy.host, what, "run `nova0 store accept`"))
+    return found
 
 
 def _load() -> dict[str, str]:

@@ -18,6 +18,7 @@ from nova0.controller.db.compute_tables import (
     StartPermissionRow,
     spec_columns,
 )
+from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Topic, notify
 from nova0.controller.errors import Conflict
@@ -136,6 +137,8 @@ def unplace(row: InstanceRow) -> None:
     deferred_calls.discard(uuid)
     StartPermissionRow.delete().where(StartPermissionRow.instance_uuid == uuid).execute()
     ShelvedFirmwareRow.drop(uuid)
+    if row.shelved_image_id:  # It stays as an ordinary snapshot, which its owner can delete.
+        ImageRow.change({"id": row.shelved_image_id}, protected=False)
     set_instance(uuid, host=None, node=None, task_state=None, shelved_image_id=None, power_state=PowerState.NOSTATE)
     notify(Topic.HOSTS)
 

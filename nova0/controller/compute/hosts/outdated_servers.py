@@ -1,19 +1,29 @@
-"""Remembers the servers whose host has a newer state than the database. Call these functions in a transaction.
+"""Remembers the servers whose hosts may have a newer state than the database.
 
 A host learns of commits from heartbeats, so it trusts a database that lacks only the last moment, as after a promotion.
 A guest's generation then is the only sign, and the host's next report erases it. `nova0 store accept` needs this mark.
+A marked server also gets no new host before the others have said that they lack it (`operations/duplicates.py`).
+Call these functions in a transaction.
 """
 
 from __future__ import annotations
 
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.db.operation_tables import FactRow
+from nova0.controller.db.operation_tables import UNFINISHED, FactRow
+from nova0.controller.db.sql.connection import DATABASE
 
 _PREFIX = "outdated server "
 
 
 def mark(uuid: str) -> None:
     FactRow.put(name=_PREFIX + uuid, value=True)
+
+
+def mark_unfinished() -> None:
+    """Mark the servers whose operations are unfinished in this copy, because the original may have finished them."""
+    query = f"SELECT subject FROM operation WHERE state IN {UNFINISHED} AND subject IN (SELECT uuid FROM instance)"  # noqa: S608
+    for (uuid,) in DATABASE.rows(query):
+        mark(uuid)
 
 
 def is_marked(uuid: str) -> bool:

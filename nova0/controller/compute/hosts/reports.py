@@ -135,7 +135,10 @@ def reconcile(host: str, guests: list[GuestInfo]) -> list[UnassignedGuest]:
                 and guest.disk != row.shown_spec.disk
             ):
                 # A move cleans up by debts. Without one, it has moved there since the backup that this store is from.
-                unknown += [] if deferred_calls.of_server(guest.uuid) else [guest.uuid]
+                if not deferred_calls.of_server(guest.uuid):
+                    unknown.append(guest.uuid)
+                    if not outdated_servers.is_marked(guest.uuid):
+                        outdated_servers.mark(guest.uuid)
             else:
                 unassigned.append(_unassigned(row))
             continue

@@ -18,6 +18,7 @@ from msgspec import field
 from nova0.config import CONF
 from nova0.controller.compute import start_permission
 from nova0.controller.compute.instance_view import plan
+from nova0.controller.compute.operations import duplicates
 from nova0.controller.conductor.cancellation import supersede
 from nova0.controller.conductor.kinds import Payload
 from nova0.controller.conductor.operation import (
@@ -108,6 +109,7 @@ class Boot(ServerOperation[BootState]):
         if self.state.delay_s:
             delay_s, self.state.delay_s = self.state.delay_s, 0.0
             return RetryAfter(seconds=delay_s)
+        duplicates.refuse(self)
         scheduler = self.context.scheduler
         self._wait_for_the_batch()
         if self.row.attempt > CLAIM_TRIES:

@@ -9,6 +9,7 @@ from msgspec import field
 from msgspec.structs import replace
 
 from nova0.controller.compute import migrations, server_snapshots
+from nova0.controller.compute.operations import duplicates
 from nova0.controller.compute.operations.boot import CLAIM_TRIES
 from nova0.controller.compute.operations.replacement import Replacement, ReplacementState
 from nova0.controller.compute.operations.staged import TRANSFER_TIMEOUT_S, new_disk_id
@@ -100,6 +101,7 @@ class Move(Replacement[MoveStateT]):
         """Choose a host by the server's zone, group and hints; claim it beside what the server has."""
         scheduler, wanted, avoid = self.context.scheduler, self.state.host, tuple(self.state.avoid)
         del self.state.target
+        duplicates.refuse(self)
         if self.row.attempt > CLAIM_TRIES:
             raise Failed("No valid host was found: every selected host ran out of capacity before it could be claimed")
 
