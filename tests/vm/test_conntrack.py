@@ -58,6 +58,24 @@ def test_a_connection_on_which_the_guest_only_waits_continues_with_its_moved_ent
     assert int(receiver.communicate()[0]) == 8 << 20
 
 
+def test_a_connection_continues_if_its_port_is_plugged_again_before_the_view_has_followed_a_migration(cloud):
+    """A host plugs all ports again whenever it hears from a controller that has missed heartbeats."""
+    network, (host, source) = cloud.network(91, six="slaac"), cloud.hosts[:2]
+    guest, peer = boot(cloud, network, host, 5), boot(cloud, network, source, 6, *OPEN)
+    sender, driver, port = peer.python(SENDER), cloud.network_drivers[host], guest.port
+    receiver = guest.python(RECEIVER, peer.port.ip)
+    assert sender.stdout.readline() == "accepted\n"
+    network.ports[port.id], network.prepared[port.id] = (source, port), host
+    with host.inside():
+        driver.apply(network.view(host))
+        driver.plug(port)
+        network.ports[port.id] = host, port
+        driver.apply(network.view(host))
+        assert driver.connections(port)
+    sender.communicate("\n")
+    assert int(receiver.communicate()[0]) == 8 << 20
+
+
 @pytest.mark.parametrize(
     ("family", "shared", "peer"), [("ipv4", "10.91.0.99", "192.0.2.1"), ("ipv6", "fd00:91::99", "2001:db8::1")]
 )

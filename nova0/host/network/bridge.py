@@ -59,8 +59,10 @@ class Bridges:
         batches.append(("bridge", links.flooding(name, seen.flooded.get(name, set()), self._peers(view))))
         return [(program, lines) for program, lines in batches if lines]
 
-    def plug(self, port: Port, bridge: str, *, veth: bool = False) -> None:
-        """Put the port's device on its bridge. It is a tap, or a veth pair whose other end is `port.peer`."""
+    def plug(self, port: Port, bridge: str, *, veth: bool = False) -> bool:
+        """Put the port's device on its bridge, and return whether the device is new.
+
+        It is a tap, or a veth pair whose other end is `port.peer`."""
         seen = links.look(self.host, self.cluster_id)
         known = seen.devices.get(port.tap)
         lines = []
@@ -75,6 +77,7 @@ class Bridges:
             lines.append(f"link set dev {port.tap} addrgenmode none")  # the host says nothing there
         lines += links.brought(known, port.tap, mtu=port.mtu, master=bridge)
         links.change(self.host, f"plug {port.tap}", "ip", lines)
+        return known is None
 
     def unplug(self, port_ids: set[str]) -> None:
         known = links.devices(self.host, self.cluster_id).values()

@@ -259,12 +259,13 @@ class LinuxNetworkDriver(Builder):
                 )
             if all(other.id != port.id for other in view.ports):  # else the view knows its rules better
                 self._change_ports(view, (*view.ports, port))
-            self._bridges.plug(port, view.bridge, veth=veth)
+            is_new = self._bridges.plug(port, view.bridge, veth=veth)
             port = next((other for other in view.ports if other.id == port.id), port)
             if port.limits:
                 shaping.shape(self.host, self.cluster_id, port)
-            if any(one.mac == port.mac and one.host != self.host for one in view.neighbours):
-                # it may come back: what was tracked of its connections when it left would make them invalid
+            if is_new and any(one.mac == port.mac and one.host != self.host for one in view.neighbours):
+                # Entries from an earlier stay of the guest would make its packets invalid. If the device exists, the
+                # guest may have arrived already, and the entries are those that came with it.
                 zone = str(packets.ZONES_FROM + self._gateways.number(view.id))
                 for ip, end in itertools.product((*port.ipv4, *port.ipv6), ("--orig-src", "--orig-dst")):
                     nft.forget_connections("--zone", zone, end, ip)
