@@ -64,7 +64,9 @@ class Guests:
     ) -> None:
         self.host, self.directory = host, state_dir / "instances"
         self.transfers = state_dir / "images" / "_transfers"  # copies of disks on their way
-        self.transfers_seen: dict[Path, float] = {}  # It has the boot time at which each copy was first noticed.
+        self.transfers_seen: dict[
+            tuple[Path, float], float
+        ] = {}  # It has the boot time at which each copy was first noticed.
         self.driver, self.networks, self.images, self.records = driver, networks, images, records
         self.conductor, self.store_mismatch = conductor, store_mismatch
         self.volumes = Volumes(connectors, driver, records, conductor)

@@ -11,6 +11,7 @@ import logging
 import os
 import re
 import shutil
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -200,11 +201,17 @@ def transfer(guests: Guests, uuid: str, copy: str) -> Path:
 
 
 def drop_abandoned_transfers(guests: Guests) -> None:
-    """Remove the copies that have existed for ABANDONED_AFTER_S. A restored database may not know their operations."""
-    now, before = clock.ticks(), guests.transfers_seen
-    copies = [path for path in guests.transfers.glob("*") if _COPY_NAME.fullmatch(path.name)]
-    guests.transfers_seen = {path: before.get(path, now) for path in copies}
-    for path, since in list(guests.transfers_seen.items()):
+    """Remove the copies that have not changed for ABANDONED_AFTER_S, whose operations a restored database may lack.
+
+    The file's time counts for the days before the agent's start, but the clock may be wrong, so an hour must pass too.
+    """
+    now, before, guests.transfers_seen = clock.ticks(), guests.transfers_seen, {}
+    for path in (one for one in guests.transfers.glob("*") if _COPY_NAME.fullmatch(one.name)):
+        with suppress(FileNotFoundError):
+            changed_at = path.stat().st_mtime
+            age_s = min(max(time.time() - changed_at, 0), ABANDONED_AFTER_S - 3600)
+            guests.transfers_seen[path, changed_at] = before.get((path, changed_at), now - age_s)
+    for (path, _), since in list(guests.transfers_seen.items()):
         if now - since > ABANDONED_AFTER_S and not guests.locks.held(path.name[:36]):
             LOG.warning("%s: removing the abandoned copy %s", guests.host, path)
             offload(path.unlink, missing_ok=True)
