@@ -53,7 +53,7 @@ from nova0.host.volumes.credentials import Credentials
 from nova0.host.volumes.driver import Machine
 from nova0.host.volumes.volumes import Volumes
 from nova0.mesh.bus import Bus, Member, Status
-from nova0.mesh.errors import Busy, CallTimeout, Unreachable
+from nova0.mesh.errors import Busy, CallTimeout, OutcomeUnknown, Unreachable
 from nova0.mesh.surface import Role, Surface
 from nova0.objects.capabilities import MOUNT, NO_VOLUMES
 from nova0.objects.errors import ControllerUnavailable, DriverError, NetworkError
@@ -258,7 +258,7 @@ class ComputeHost:
         everything when it is back."""
         try:
             action()
-        except (Unreachable, CallTimeout, Busy, ControllerUnavailable) as error:
+        except (Unreachable, CallTimeout, OutcomeUnknown, Busy, ControllerUnavailable) as error:
             LOG.debug("%s: not reported: %s", self.host, error)
 
     def _open_files(self) -> None:
