@@ -2,14 +2,14 @@
 
 Of a server its actions, events, faults and operations go first, its own row last; what a host that was away and a
 report of usage need of it stays (PastInstanceRow). Of servers that are still there go finished operations and all
-faults but the newest; what their users asked of them (actions) stays. Functions that take a cutoff (seconds since the
+faults but the newest; their newest MAX_ACTIONS actions stay at any age. Functions that take a cutoff (seconds since the
 epoch) run inside a transaction of the store.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -32,7 +32,8 @@ from nova0.controller.db.store import Store, after_commit
 ROWS = 500  # removed in one transaction
 SERVERS = 100  # looked at in one transaction
 LOOKED_AT = 2000  # rows of the history of living servers
-IMAGES = 20
+IMAGES, ACTIONS = 20, 50
+MAX_ACTIONS = 1000  # A backup plan adds an action to its server with each run.
 _SHOWN = ("name", "vcpus", "memory_mb", "root_gb", "ephemeral_gb")  # of a flavor, in reports of usage
 
 
@@ -61,6 +62,7 @@ class Purge:
             or self._rows("flavors", FlavorRow, _aged(FlavorRow, self.cutoff).limit(ROWS))
             or self._window("faults", FaultRow, FaultRow.created_at < self.cutoff, _overtaken())
             or self._window("operations", OperationRow, OperationRow.created_at < self.cutoff, _ended(self.cutoff))
+            or self._surplus_actions()
         )
 
     def _count(self, name: str, number: int) -> None:
@@ -93,6 +95,14 @@ class Purge:
         self._count("servers", len(uuids))
         return True
 
+    def _surplus_actions(self) -> bool:
+        for which in _surplus_actions(self.cutoff):
+            if ids := [row.id for row in ActionRow.select(ActionRow.id).where(which).limit(ACTIONS)]:
+                events = ActionEventRow.select(ActionEventRow.id).where(ActionEventRow.action_id.in_(ids))
+                self._rows("events", ActionEventRow, events)
+                return self._rows("actions", ActionRow, ActionRow.select(ActionRow.id).where(ActionRow.id.in_(ids)))
+        return False
+
     def _images(self) -> bool:
         ids = [row.id for row in _images(self.cutoff).limit(IMAGES)]
         self._remove(ImageMemberRow.image_id, ids)
@@ -123,14 +133,17 @@ def count(cutoff: float) -> dict[str, int]:
     """How many rows of each kind a purge would remove; nothing is changed."""
     uuids = _servers(cutoff, InstanceRow.uuid)
     actions = ActionRow.select(ActionRow.id).where(ActionRow.instance_uuid.in_(uuids))
+    surplus = [ActionRow.select(ActionRow.id).where(which) for which in _surplus_actions(cutoff)]
+    surplus = [one.where(ActionRow.instance_uuid.not_in(uuids)) for one in surplus]
+    events = [ActionEventRow.select().where(ActionEventRow.action_id.in_(one)) for one in (actions, *surplus)]
     operations = OperationRow.select().where(OperationRow.subject.in_(uuids) | _ended(cutoff))
     faults = FaultRow.select().where(
         FaultRow.instance_uuid.in_(uuids) | ((FaultRow.created_at < cutoff) & _overtaken())
     )
     return {
         "servers": uuids.count(),
-        "actions": actions.count(),
-        "events": ActionEventRow.select().where(ActionEventRow.action_id.in_(actions)).count(),
+        "actions": sum(one.count() for one in (actions, *surplus)),
+        "events": sum(one.count() for one in events),
         "faults": faults.count(),
         "migrations": MigrationRow.select().where(MigrationRow.instance_uuid.in_(uuids)).count(),
         "operations": operations.count(),
@@ -174,6 +187,15 @@ def _rescue_and_cd_images() -> set[str]:
             if user and user.image:
                 ids |= {part.id for part in (user.image, user.image.kernel, user.image.ramdisk) if part}
     return ids
+
+
+def _surplus_actions(cutoff: float) -> Iterator[Any]:
+    """Yield, for each server that has too many actions, the condition for the old ones beyond MAX_ACTIONS."""
+    servers: Any = ActionRow.select(ActionRow.instance_uuid).group_by(ActionRow.instance_uuid)
+    for (uuid,) in list(servers.having(peewee.fn.COUNT(ActionRow.id) > MAX_ACTIONS).tuples()):
+        own = ActionRow.instance_uuid == uuid
+        newest = ActionRow.select(ActionRow.id).where(own).order_by(ActionRow.id.desc()).offset(MAX_ACTIONS).limit(1)
+        yield own & (ActionRow.id <= newest.scalar()) & (ActionRow.finish_time < cutoff)
 
 
 def _overtaken() -> Any:

@@ -13,10 +13,11 @@ import peewee
 from nova0.controller.db.base_table import now
 from nova0.controller.db.operation_tables import FactRow, OperationRow
 from nova0.controller.db.store import after_commit
-from nova0.system.clock import EARLIEST_TIME
+from nova0.system.clock import EARLIEST_TIME, boot_id, ticks
 
 PACE = 4.0
 _NAME = "ageing_clock"
+_ADVANCED = "ageing_clock_advanced"  # This fact has the boot ID and the uptime of the last advance.
 
 
 class SlowClock:
@@ -33,6 +34,7 @@ class SlowClock:
         before = shown()
         believed = min(now(), before + PACE * passed)
         FactRow.put(name=_NAME, value=max(before, believed))
+        FactRow.put(name=_ADVANCED, value=[boot_id(), asked_at])
         return believed
 
 
@@ -46,8 +48,13 @@ def shown() -> float:
 
 
 def lag_s() -> float:
-    """Return in a transaction how far the clock is behind the system time. The result is negative if it is ahead."""
-    return now() - shown()
+    """Return in a transaction how far the clock is behind the system time. The result is negative if it is ahead.
+
+    The time since the last advance does not count, because a machine that was suspended catches up at the next one.
+    """
+    lag, row = now() - shown(), FactRow.one("name", _ADVANCED)
+    passed = ticks() - row.value[1] if row and row.value[0] == boot_id() else 0.0
+    return lag - min(max(lag, 0.0), max(passed, 0.0))
 
 
 def synchronize() -> None:

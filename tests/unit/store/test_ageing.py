@@ -133,6 +133,23 @@ def test_of_a_server_that_is_there_old_operations_and_faults_go_and_actions_stay
     assert counts(store)["ActionRow"] == 3
 
 
+def test_old_actions_beyond_the_limit_go_with_their_events(store, monkeypatch):
+    def act(uuid, days_ago):
+        row = ActionRow.create(
+            instance_uuid=uuid, action="a", request_id="r", finish_time=time.time() - days_ago * DAY_S
+        )
+        return ActionEventRow.create(action_id=row.id, event="e").action_id
+
+    monkeypatch.setattr(ageing, "MAX_ACTIONS", 2)
+    ages = {"old": (200, 150, 120, 100), "recent": (200, 30, 20, 10), "few": (200, 150)}
+    ids = store.write(lambda: {uuid: [act(uuid, days) for days in each] for uuid, each in ages.items()})
+    announced = store.read(lambda: ageing.count(time.time() - 90 * DAY_S))
+    assert +aged(store) == {"actions": 3, "events": 3} == {name: count for name, count in announced.items() if count}
+    kept = sorted([*ids["old"][2:], *ids["recent"][1:], *ids["few"]])
+    assert store.read(lambda: sorted(row.id for row in ActionRow.select())) == kept
+    assert store.read(lambda: sorted(row.action_id for row in ActionEventRow.select())) == kept
+
+
 def test_a_host_that_was_away_for_longer_still_learns_that_its_guest_was_deleted(store):
     store.write(lambda: a_server("00000000-0000-4000-8000-000000000001", 400))
     aged(store)
