@@ -1,5 +1,6 @@
-"""Measures how long a snapshot, a backup and an image pause a container. It needs root, and five times the data's size.
+"""Measures how long a snapshot and a backup pause a container, and with --image also an image.
 
+It needs root, and five times the data's size.
 The container has one large file, and keeps rewriting 16 MiB of it without a flush: half through a shared memory
 mapping, and half in scattered pages. A pause is the longest delay that this writer sees during a command. The state is
 kept in /tmp, so mount another file system there to measure that one.
