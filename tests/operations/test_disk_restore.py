@@ -12,6 +12,8 @@ from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
 from nova0.controller.hosts import retry
 from nova0.controller.recovery import inventory, missing
+from nova0.controller.volume import attachments
+from nova0.controller.volume.tables import VolumeAttachmentRow
 from nova0.host.backup import captures, sources
 from nova0.mesh.errors import MeshError
 from nova0.objects.backup import Bitmaps
@@ -245,3 +247,34 @@ def test_a_restore_names_a_lost_relation_and_a_dependency_on_another_host(world,
     run.one(None, "server", server)
     assert run.results[0]["error"] is None and "port 80:8080 is not restored" in " ".join(run.results[0]["notes"])
     assert f"depends on volume data on {volume_host}" in capsys.readouterr().err
+
+
+def test_a_restore_names_the_running_server_that_still_uses_a_lost_volume(world, repository, capsys):
+    volume = world.new_volume()
+    [(host,)] = world.sql("SELECT host FROM volume")
+    attach(world, server := world.boot(host=min(set(HOSTS) - {host})), volume)
+    back_up(world, repository)
+    world.kill(host)
+    world.fence(host)
+    assert restore(world, repository) == {volume: None}
+    assert f"server {world.show(server)['name']} is still connected to the lost copy" in capsys.readouterr().err
+    world.do(server, "os-stop")
+    world.do(server, "os-start")
+    world.heal()
+    world.compare()
+    client(world).ask("recovery.discard", copy=f"{volume}@{host}")
+
+
+def test_a_lost_volume_is_restored_although_its_attachment_has_no_server(world, repository):
+    volume = world.new_volume()
+    [(host,)] = world.sql("SELECT host FROM volume")
+    back_up(world, repository)
+    world.store.write(lambda: VolumeAttachmentRow.create(volume_id=volume, server_id=None, status="reserved"))
+    world.kill(host)
+    world.fence(host)
+    assert restore(world, repository) == {volume: None}
+    [(attachment,)] = world.sql("SELECT id FROM volume_attachment")
+    world.store.write(lambda: attachments.remove(attachment))
+    world.heal()
+    world.compare()
+    client(world).ask("recovery.discard", copy=f"{volume}@{host}")

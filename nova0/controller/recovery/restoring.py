@@ -137,10 +137,22 @@ def begin_volume(context: OperationContext, saved: SavedVolume) -> str:
 def status(context: OperationContext, operation_id: str) -> OperationStatus:
     """Return the progress of an operation."""
     row = context.store.read(lambda: OperationRow.known("uuid", operation_id))
-    notes = context.store.read(lambda: tuple(host_dependencies.notes(row.subject))) if row.state == "done" else ()
+    notes = context.store.read(lambda: tuple(_notes(context, row))) if row.state == "done" else ()
     return OperationStatus(
         step=row.step or "", finished=row.state not in UNFINISHED, error=row.error or "", notes=notes
     )
+
+
+def _notes(context: OperationContext, operation: OperationRow) -> list[str]:
+    if operation.kind != RecoverVolume.kind:
+        return host_dependencies.notes(operation.subject)
+    is_attached = "uuid IN (SELECT server_id FROM volume_attachment WHERE volume_id = ?)"
+    servers = InstanceRow.where(is_attached, operation.subject)
+    return [
+        f"server {one.name} is still connected to the lost copy: stop it, and then start it"
+        for one in servers
+        if one.host and context.liveness.is_alive(one.host) and one.vm_state not in (VmState.STOPPED, VmState.SHELVED)
+    ]
 
 
 def _if_lost(context: OperationContext, kind: Kind, id: str, begin: Callable[[], T]) -> T:
