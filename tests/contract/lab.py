@@ -50,12 +50,12 @@ class Tenant:
         self.lab, self.region, self.ids, self.token, self._accounts = lab, "", {}, "", {}
         domain = {"domain": {"id": "default"}}
         identity = {"methods": ["password"], "password": {"user": {"name": user, "password": password} | domain}}
-        answer = self.request(
-            "POST",
-            f"{IDENTITY}/auth/tokens",
-            {"auth": {"identity": identity, "scope": {"project": {"name": project} | domain}}},
-        )
-        self.token, self.project, token = answer.headers["X-Subject-Token"], project, answer.json()["token"]
+        self.project, self._auth = project, {"identity": identity, "scope": {"project": {"name": project} | domain}}
+        self.sign_in()
+
+    def sign_in(self):
+        answer = self.request("POST", f"{IDENTITY}/auth/tokens", {"auth": self._auth})
+        self.token, token = answer.headers["X-Subject-Token"], answer.json()["token"]
         self.project_id, self.user_id = token["project"]["id"], token["user"]["id"]
 
     def request(self, method, path, body=None, content_type="application/json", **more):

@@ -12,7 +12,7 @@ from tests.contract.declared import OWNED, SPECS, collected
 from tests.contract.lab import running
 from tests.faults.test_controllers import LEASE, leader_among
 from tests.faults.test_standby import wait_for_loss
-from tests.faults.test_standby_kills import copied_until
+from tests.faults.writers import copied_until
 from tests.waiting import wait_until
 
 

@@ -18,7 +18,7 @@ from nova0.controller.ec2 import kinds
 from tests.contract.declared import example
 from tests.contract.example import unique
 from tests.contract.lab import IDENTITY, refusal
-from tests.faults.test_standby_kills import copied_until
+from tests.faults.writers import copied_until
 from tests.waiting import wait_until
 
 # The model records this attribute of each kind.

@@ -22,7 +22,7 @@ from tests.aws.clouds import ISOLATED
 from tests.faults.lab import Machine, boot, tracebacks
 from tests.faults.test_controllers import LEASE, leader_among
 from tests.faults.test_standby import wait_for_loss
-from tests.faults.test_standby_kills import copied_until
+from tests.faults.writers import copied_until
 from tests.ports import free_port
 from tests.stock_client import clients_bin
 from tests.waiting import wait_until

@@ -1,21 +1,18 @@
-"""For each operation one crash of the controller and one of its host, drawn from the crash matrix (tests/operations),
-with real processes and the real mesh. NOVA0_TEST_SEED draws others."""
+"""Crashes a real controller and a real host during an operation, at a point that NOVA0_TEST_SEED draws.
+
+The simulation does this for every operation (tests/simulation/crashes.py).
+"""
 
 from __future__ import annotations
 
 import os
 import random
-from contextlib import suppress
-from unittest.mock import patch
 
 import gevent
 import pytest
-from botocore.exceptions import ConnectionClosedError
 
 from nova0.controller.conductor import kinds
-from nova0.controller.ec2.kinds import VOLUME
 from nova0.host.virt.fake import FAIL_KEY
-from tests.aws.clouds import ISOLATED, Account
 from tests.faults.processes import Cloud
 from tests.operations import checker
 from tests.operations.cases import CASES, OPTIONS, ready_for
@@ -23,13 +20,6 @@ from tests.operations.client import Client
 from tests.waiting import wait_until
 
 SEED = os.environ.get("NOVA0_TEST_SEED", "0")
-FIRST_OF_KIND = {case.kind: name for name, case in reversed(CASES.items())}
-NAMES = [
-    pytest.param(
-        name, marks=[pytest.mark.once, pytest.mark.full] * (name not in ("boot", "delete", "migrate", "shelve"))
-    )
-    for name in FIRST_OF_KIND.values()
-]
 
 
 class Processes(Client):
@@ -59,19 +49,6 @@ def cloud(tmp_path_factory):
         made.stop()
 
 
-def extend_root_disk(client, server):
-    """Send the EC2 request, because the case of the matrix calls a service in its own process."""
-    [(user, project)] = client.sql("SELECT user_id, project_id FROM instance WHERE uuid = ?", server)
-    key = client.request("POST", f"/identity/v3/users/{user}/credentials/OS-EC2", {"tenant_id": project}).json()[
-        "credential"
-    ]
-    with (
-        patch.dict(os.environ, ISOLATED),
-        suppress(ConnectionClosedError),
-    ):  # The controller may crash before it answers.
-        Account(client.url, key["access"], key["secret"], None).ec2.modify_volume(VolumeId=VOLUME.id_of(server), Size=5)
-
-
 def crashed(cloud, process, name, point, fails=""):
     """The state of the operation at its end; where it is done, the server is as its case says. `fails`: what the
     fake driver is to fail at."""
@@ -83,7 +60,7 @@ def crashed(cloud, process, name, point, fails=""):
             wait_until(lambda: process.host not in cloud.up(), "the host is shown as down", interval_s=0.03)
         process.start(crash_at=point)
         wait_until(lambda: len(cloud.up()) == 2, "both hosts are up", interval_s=0.03)
-        asking = gevent.spawn(extend_root_disk if name == "extend-root" else case.ask, client, server)
+        asking = gevent.spawn(case.ask, client, server)
         try:
             wait_until(
                 process.died, lambda: f"a crash at {point}: {client.sql('SELECT kind, error FROM operation')[-2:]}"
@@ -106,25 +83,22 @@ def crashed(cloud, process, name, point, fails=""):
 
 
 @pytest.mark.covers("S030", "S216", "S171")
-@pytest.mark.parametrize("name", NAMES)
-def test_the_controller_crashes(cloud, name):
+def test_the_controller_crashes(cloud, name="boot"):
     kind, rng = kinds.known()[CASES[name].kind], random.Random(f"{SEED} {name}")
     point = f"{kind.kind}.{rng.choice(kind.steps)}.{rng.choice(('begun', 'done', 'committed'))}"
     assert crashed(cloud, cloud.controller, name, point) == "done", point
 
 
 @pytest.mark.covers("S030", "S045", "S002", "S295")
-@pytest.mark.parametrize("name", NAMES)
-def test_its_host_crashes(cloud, name):
+def test_its_host_crashes(cloud, name="migrate"):
     point = random.Random(f"{SEED} {name}").choice(("mesh.intent.written", "mesh.answer.before", "mesh.answer.after"))
     crashed(cloud, cloud.hosts[0], name, point)
 
 
 @pytest.mark.once
 @pytest.mark.covers("S030", "S216")
-@pytest.mark.parametrize("name", ["shelve", "migrate"])
 @pytest.mark.full
-def test_the_controller_crashes_on_the_way_back(cloud, name):
+def test_the_controller_crashes_on_the_way_back(cloud, name="shelve"):
     rng = random.Random(f"{SEED} {name}")
     point = f"{name}.{rng.choice(('begin', 'power_off'))}.undo.{rng.choice(('begun', 'done', 'committed'))}"
     assert crashed(cloud, cloud.controller, name, point, fails="export_disk") == "failed", point

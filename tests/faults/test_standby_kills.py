@@ -1,89 +1,19 @@
-"""Kills the controller during uploads, overwrites and deletions, and reads everything that its standby then lists."""
+"""Kills a real controller under load, and reads everything that its standby then lists.
+
+The simulation repeats this with many seeds, as its case `promotion_under_load`.
+"""
 
 import os
 import random
-import time
-from contextlib import suppress
-from itertools import count
 
-import gevent
 import pytest
-from botocore.exceptions import BotoCoreError, ClientError
 
-from nova0.cli.failure import Failure
-from tests.aws.clouds import ISOLATED, Account
-from tests.faults.lab import Machine, download, tracebacks, upload
+from tests.aws.clouds import ISOLATED
+from tests.faults.lab import Machine, tracebacks
 from tests.faults.test_standby import wait_for_loss
-from tests.tiers import sample
-from tests.waiting import wait_until
+from tests.faults.writers import promote_under_load
 
 pytestmark = pytest.mark.once
-
-
-class Writer:
-    """Makes one change after another. `history` has each state with the time at which it was acknowledged."""
-
-    def __init__(self, seed):
-        self.random, self.history = random.Random(seed), [(0.0, {})]
-
-    def run(self):
-        with suppress(BotoCoreError, ClientError, Failure):
-            for number in count():
-                state = dict(self.history[-1][1])
-                self.history.append((float("inf"), state))  # The change in progress may be committed, too.
-                self.change(state, number)
-                self.history[-1] = time.monotonic(), state
-
-    def verify(self, not_before):
-        """Verify that the cloud is in a state that it once had, and has every change up to `not_before`."""
-        found = self.read()
-        oldest = max(index for index, (moment, _) in enumerate(self.history) if moment <= not_before)
-        is_known = found in [state for _, state in self.history[oldest:]]
-        assert is_known, f"{sorted(found)} is none of the states {oldest} to {len(self.history) - 1}"
-
-
-class Objects(Writer):
-    def __init__(self, seed, account, keys):
-        super().__init__(seed)
-        self.s3, self.bucket, self.keys = account.s3, account.bucket(), keys
-
-    def change(self, state, number):
-        target = {"Bucket": self.bucket, "Key": (key := f"key{self.random.randrange(self.keys)}")}
-        data, choice = self.random.randbytes(self.random.randrange(1, 100_000)), self.random.random()
-        if choice < 0.2 and key in state:
-            del state[key]
-            self.s3.delete_object(**target)
-            return
-        state[key] = data
-        if choice < 0.8:
-            self.s3.put_object(**target, Body=data, **({"ServerSideEncryption": "AES256"} if number % 2 else {}))
-            return
-        target["UploadId"] = self.s3.create_multipart_upload(**target)["UploadId"]
-        etag = self.s3.upload_part(**target, PartNumber=1, Body=data)["ETag"]
-        self.s3.complete_multipart_upload(**target, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": etag}]})
-
-    def read(self):
-        keys = [one["Key"] for one in self.s3.list_objects_v2(Bucket=self.bucket).get("Contents", [])]
-        return {key: self.s3.get_object(Bucket=self.bucket, Key=key)["Body"].read() for key in keys}
-
-
-class Images(Writer):
-    def __init__(self, seed, cloud):
-        super().__init__(seed)
-        self.cloud, self.ids = cloud, {}
-
-    def change(self, state, number):
-        if len(state) > 2:
-            del state[name := self.random.choice(sorted(state))]
-            self.cloud.ask("DELETE", "image", f"/images/{self.ids[name]}")
-        else:
-            state[name := f"written{number}"] = b"data" + self.random.randbytes(300_000)
-            self.ids[name] = upload(self.cloud, name, state[name])
-
-    def read(self):
-        images = self.cloud.get("image", "/images", status="active", limit=1000)["images"]
-        found = {one["name"]: download(self.cloud, one["id"]) for one in images}
-        return {name: data for name, data in found.items() if name.startswith("written")}
 
 
 @pytest.fixture
@@ -102,35 +32,8 @@ def pair(tmp_path, monkeypatch):
             one.kill()
 
 
-def copied_until(standby):
-    """Return the time up to which the standby claims to have every change."""
-    asked_at = time.monotonic()
-    return asked_at - standby.ask("replica.status", "host")["age_s"]
-
-
-@pytest.mark.parametrize("round", sample(range(20), gate=[0]))
-def test_a_promoted_standby_is_the_cloud_at_one_instant(pair, round):
-    seed = int(os.environ.get("NOVA0_SEED", random.randrange(10**6))) + round
-    print(f"NOVA0_SEED={seed - round}")
+def test_a_promoted_standby_is_the_cloud_at_one_instant(pair):
+    seed = int(os.environ.get("NOVA0_SEED", random.randrange(10**6)))
+    print(f"NOVA0_SEED={seed}")
     first, second = pair
-    keys, cloud = first.json("aws", "env"), first.cloud()
-    account = Account(f"http://127.0.0.1:{first.port}", keys["AWS_ACCESS_KEY_ID"], keys["AWS_SECRET_ACCESS_KEY"], cloud)
-    # The first writer replaces its only object much faster than a copy is made.
-    writers = [Objects(seed, account, keys=1), Objects(seed + 100, account, keys=40), Images(seed, cloud)]
-    running = [gevent.spawn(one.run) for one in writers]
-    try:
-        wait_until(lambda: all(len(one.history) > 5 for one in writers), "all writers are at work")
-        began = time.monotonic()
-        wait_until(lambda: copied_until(second) > began, "the copy advances under load", interval_s=0.2)
-        gevent.sleep(random.Random(seed).uniform(0, 3))  # This selects the moment of the kill.
-        assert not any(one.dead for one in running)
-        first.kill()
-        gevent.joinall(running, raise_error=True)
-    finally:
-        gevent.killall(running)
-    wait_for_loss(second)
-    claimed = copied_until(second)
-    output = second.run("standby", "promote", "--yes").stdout
-    for one in writers:
-        one.verify(claimed)
-    assert "is missing" not in output
+    promote_under_load(first, second, seed, lambda: (first.kill(), wait_for_loss(second)))

@@ -1,5 +1,5 @@
 """Every operation, forth and on its way back: the controller is killed after each commit and each answer, the host
-before, within and after each call. tests/faults/test_crash_points.py draws from it for real processes."""
+before, within and after each call. tests/simulation/crashes.py draws from it for whole processes."""
 
 from __future__ import annotations
 

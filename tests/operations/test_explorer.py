@@ -86,17 +86,10 @@ def explored(world, option, monkeypatch, seed, operations):
 
 
 @pytest.mark.covers("S030", "S083", "S084", "S216")
-@pytest.mark.parametrize(
-    "seed", [pytest.param(seed, marks=[pytest.mark.once, pytest.mark.full] * (seed > 1)) for seed in range(20)]
-)
+@pytest.mark.parametrize("seed", range(2))
 def test_whatever_happens_all_comes_to_rest_sound(world, option, monkeypatch, seed):
+    """The simulation runs many more seeds, but not on PostgreSQL."""
     explored(world, option, monkeypatch, seed, 100)
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("seed", range(1000, 1200))
-def test_many_seeds(world, option, monkeypatch, seed):
-    explored(world, option, monkeypatch, seed, 200)
 
 
 def test_the_checker_sees_what_is_wrong(world):

@@ -20,7 +20,7 @@ from tests.simulation.system import leaks, setup
 from tests.simulation.system.kernel import KERNEL, Failed
 
 TOP = Path(__file__).parents[2]
-MAX_CPU_S = 300
+MAX_SEED_CPU_S, MAX_CASE_CPU_S = 300, 3000
 _open, _exit, _write, _set_handler = open, os._exit, os.write, signal.signal  # The simulation replaces these.
 
 
@@ -61,8 +61,9 @@ def start(args, scenario, seed, scratch):
     if pid := posix.fork():
         return pid
     try:
-        resource.setrlimit(resource.RLIMIT_CPU, (MAX_CPU_S, MAX_CPU_S + 10))
-        _set_handler(signal.SIGXCPU, lambda *_: KERNEL.fail(f"it needs over {MAX_CPU_S} s of CPU time"))
+        limit_s = MAX_CASE_CPU_S if args.case else MAX_SEED_CPU_S
+        resource.setrlimit(resource.RLIMIT_CPU, (limit_s, limit_s + 10))
+        _set_handler(signal.SIGXCPU, lambda *_: KERNEL.fail(f"it needs over {limit_s} s of CPU time"))
         result = simulate(args, scenario, seed, root)
         with _open(root.with_suffix(".json"), "w") as file:
             json.dump(result, file)

@@ -1,18 +1,28 @@
 """Scenarios with a fixed course, for `scripts/simulate --case NAME`. The seed only varies their timing."""
 
 import _socket
+import random
 import socket
 import sys
 import types
+from functools import partial
 
 import gevent
+from nova0.agents.conductor import ConductorAgent
 
-from tests.simulation import faults, recoveries, unattended
+from nova0.controller.compute.operations.boot import Boot
+from nova0.controller.conductor.operation import RetryAfter
+from tests.contract import declared
+from tests.faults import writers
+from tests.simulation import crashes, decade, faults, recoveries, unattended
 from tests.simulation.cloud import Cloud
 from tests.simulation.faults import DAY_S
-from tests.simulation.system import leaks
+from tests.simulation.system import leaks, loop
 from tests.simulation.system.kernel import KERNEL
+from tests.simulation.system.setup import RECORDER
 from tests.waiting import wait_until
+
+NOT_SIMULATED = ("cells", "identity_providers")
 
 
 def _started():
@@ -27,6 +37,30 @@ def lasting_failures():
     for fault, machine in faults.lasting(run.cloud):
         run.lasting_failure(fault, machine)
     wait_until(lambda: not run.cloud.webhook.open, lambda: run.cloud.webhook.open, unattended.RECOVERY_S, 5)
+
+
+def declared_failures():
+    """The example of each declared health check causes an alert, unless it needs a program that does not run here."""
+    (cloud := Cloud()).start(has_standby=False)
+    for check, fault in declared.collected("FAULTS").items():
+        if check not in NOT_SIMULATED:
+            KERNEL.note(f"FAULT {check} begins")
+            with fault(cloud) as text:
+                wait_until(partial(cloud.webhook.has, text), f"an alert about {check}", unattended.ALERT_S, 1)
+
+
+def crash_points():
+    crashes.main()
+
+
+def promotion_under_load():
+    cloud = _started()
+
+    def kill():
+        cloud.power_off(cloud.controller)
+        cloud.wait_for_loss()
+
+    writers.promote_under_load(cloud.controller, cloud.standby, KERNEL.rng.randrange(10**6), kill, pause_s=0.3)
 
 
 def promotion_of_a_replaced_controller():
@@ -49,11 +83,69 @@ def abandoned_copy_of_a_disk():
     copy = cloud.host.state / f"images/_transfers/{cloud.admin.need('servers')}-0123456789abcdef"
     copy.parent.mkdir(parents=True, exist_ok=True)
     copy.write_text("data")
-    for days in (0, 2):
+    for days in (0, 2, 2):
         cloud.skip(days * DAY_S)
-    assert copy.exists()
-    cloud.skip(2 * DAY_S)
+        cloud.kill(cloud.host)
+        cloud.power_on(cloud.host)
+        assert copy.exists() or KERNEL.skipped_s > 3 * DAY_S
+    for _ in range(2):
+        cloud.skip(3601)
     assert not copy.exists()
+
+
+def promotion_during_a_boot():
+    """The standby scheduled a boot again that the lost controller had finished, and the server ran twice."""
+    cloud, may_continue, schedule = _started(), [], Boot.schedule
+    Boot.schedule = lambda self: schedule(self) if may_continue else RetryAfter(seconds=0.1)
+    body = {"name": "new", "imageRef": cloud.admin.need("images"), "flavorRef": "42", "networks": "none"}
+    id = cloud.admin.call("POST", "/v2.1/servers", {"server": body})["server"]["id"]
+    cloud.wait_for_copy()
+    with faults.isolation(cloud, cloud.standby, None):
+        gevent.sleep(10)
+        may_continue.append(True)
+        wait_until(lambda: cloud.status_of(id) == "ACTIVE")
+        cloud.power_off(cloud.controller)
+    cloud.wait_for_loss()
+    with faults.slow_link(cloud, cloud.host, random.Random(0)):
+        cloud.standby.run("standby", "promote", "--yes")
+    cloud.controller = cloud.standby
+    recoveries.accept(cloud)
+    assert cloud.status_of(id) == "ACTIVE" and [list(cloud.guests(one)) for one in cloud.hosts] == [[id], []]
+
+
+def eviction_during_a_report():
+    """A host logged a traceback if the controller was evicted while a periodic report waited for its answer."""
+    cloud, host_of_caller = _started(), ConductorAgent._host
+    gevent.sleep(60)  # Each periodic task has then run once.
+    ConductorAgent._host = lambda _: gevent.sleep(60)
+    loop.expire_timers(50)
+    gevent.sleep(3)
+    cloud.power_off(cloud.controller)
+    ConductorAgent._host = host_of_caller
+    cloud.wait_for_loss()
+    cloud.standby.run("standby", "promote", "--yes")
+    cloud.standby.run("evict", "lab1", "--yes")
+    gevent.sleep(5)
+    assert not RECORDER.tracebacks, RECORDER.tracebacks[0]
+
+
+def suspension():
+    """A controller that had slept for days reported that retention lags, until its hourly maintenance had run."""
+    cloud = _started()
+    cloud.skip(3601)
+    KERNEL.suspend(3 * DAY_S)
+    gevent.sleep(5)
+    cloud.admin.sign_in()
+    assert not (issues := cloud.issues()), issues
+
+
+def ten_years():
+    """A home lab runs for ten years without an operator."""
+    decade.main(KERNEL.rng.random())
+
+
+def three_years():
+    decade.main(KERNEL.rng.random(), years=3)
 
 
 # The simulation must end each of the following cases.

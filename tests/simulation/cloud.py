@@ -1,5 +1,6 @@
 """A simulated lab of three machines, which an operator runs with the real commands."""
 
+import itertools
 import json
 import shutil
 import signal
@@ -7,9 +8,12 @@ import time
 from contextlib import contextmanager
 
 import gevent
+from gevent.event import Event
 from gevent.pywsgi import WSGIServer
 
+from nova0.controller.db.backends import factory
 from nova0.controller.db.operation_tables import UNFINISHED
+from nova0.host.compute.compute_host import ComputeHost
 from nova0.host.virt.fake import FakeDriver
 from nova0.objects.states import PowerState
 from tests.contract.lab import Lab
@@ -33,6 +37,9 @@ class Webhook:
         self._server.start()
         self.url = f"http://127.0.0.1:{self._server.server_port}/"
 
+    def has(self, text):
+        return any(text in one["what"] for one in self.open.values())
+
     def _receive(self, environ, start_response):
         message = json.loads(environ["wsgi.input"].read())
         KERNEL.note(f"alert: {message['text']}")
@@ -50,20 +57,26 @@ class Cloud(Lab):
 
     def __init__(self, **options):
         super().__init__(KERNEL.root, **options)
-        self.standby, self.webhook, self.fenced = self.machine("lab3"), Webhook(), set()
+        self.standby, self.webhook, self._readers = self.machine("lab3"), Webhook(), {}
+        self.given_up = set()  # The operator was told that the data of these resources is lost.
         self.on_rollback = []  # Each function gets the moment to which the database has returned.
         self.rollbacks, self.is_rolling_back = 0, False
+        self.pet, self._numbers = "", itertools.count(4)  # Nobody touches the server `pet`.
+        self.agents = {}  # It has the latest ComputeHost of each machine.
+        self.request_begins = Event()  # A workload sets it.
+        self._watch_agents()
         self._watch_guests()
 
     @property
     def hosts(self):
         return [one for one in self.machines if (one.state / "host-options.json").exists()]
 
-    def start(self):
+    def start(self, has_standby=True):
         super().start()
-        self.standby.join(self.controller.run("token").stdout)
         self.admin.call("POST", "/nova0/v1/alert-destinations", {"alert_destination": {"url": self.webhook.url}})
-        self.add_standby(self.standby)
+        if has_standby:
+            self.standby.join(self.controller.run("token").stdout)
+            self.add_standby(self.standby)
 
     def issues(self):
         return self.admin.call("GET", "/nova0/v1/health-issues")["health_issues"]
@@ -78,6 +91,16 @@ class Cloud(Lab):
     def operations(self):
         return self.sql(f"SELECT kind, subject, step, error FROM operation WHERE state IN {UNFINISHED}")
 
+    def sql(self, statement, *values, machine=None):
+        """Keep one connection for as long as a controller runs, because a new one must parse the schema."""
+        process = self.process(machine or self.controller, "controller")
+        if not process or not statement.startswith("SELECT"):
+            return super().sql(statement, *values, machine=machine)
+        if process not in self._readers:
+            self._readers[process] = factory.connect((machine or self.controller).state / "store.sqlite", write=False)
+            process.on_end.append(self._readers[process].close)
+        return self._readers[process].rows(statement, values)
+
     @contextmanager
     def rolling_back(self, moment):
         """Surround a return of the database to `moment`, and tell the workloads."""
@@ -86,6 +109,12 @@ class Cloud(Lab):
         self.is_rolling_back, self.rollbacks = False, self.rollbacks + 1
         for callback in self.on_rollback:
             callback(moment)
+
+    def wait_for_work(self, rng):
+        """Return during or soon after the next request. A fault at a random time would mostly hit an idle cloud."""
+        self.request_begins.clear()
+        self.request_begins.wait(5)
+        gevent.sleep(10 ** rng.uniform(-2.5, 0))
 
     def guests(self, machine):
         path = machine.state / HYPERVISOR_FILE
@@ -121,6 +150,11 @@ class Cloud(Lab):
         shutil.rmtree(machine.state)
         KERNEL.computer(machine.name).power_on()
 
+    def add_host(self):
+        machine = self.machine(f"lab{next(self._numbers)}")
+        machine.join(self.controller.run("token").stdout)
+        return machine
+
     def add_standby(self, machine):
         self.standby = machine
         self.controller.run("standby", "add", machine.name)
@@ -129,6 +163,14 @@ class Cloud(Lab):
     def wait_for_copy(self):
         moment = time.monotonic()
         wait_until(lambda: (self.copied_until() or 0) > moment, "the standby has a current copy", 120, 1)
+
+    def wait_for_loss(self):
+        """Wait until the standby regards the controller as down."""
+
+        def members():
+            return {one["node"]: one["status"] for one in self.standby.ask("members", "host")}
+
+        wait_until(lambda: members()[f"{self.controller.name}/controller"] == "down", members, 120, 1)
 
     def copied_until(self):
         """Return the time up to which the standby claims to have every change."""
@@ -142,6 +184,15 @@ class Cloud(Lab):
 
     def kill(self, machine):
         self.signal(machine, signal.SIGKILL)
+
+    def _watch_agents(self):
+        open_host = ComputeHost.open
+
+        def opened(agent):
+            self.agents[agent.host] = agent
+            return open_host(agent)
+
+        ComputeHost.open = opened
 
     def _watch_guests(self):
         """Check after each change of any guest that no server runs twice, and that no volume is used twice."""

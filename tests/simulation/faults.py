@@ -99,10 +99,14 @@ def full_disk(cloud, machine, rng):
 
 
 @contextmanager
-def wrong_clock(cloud, machine, rng):
-    KERNEL.computer(machine.name).set_clock(rng.choice(CLOCK_ERRORS_S) or 600 - time.time())
+def clock_error(machine, error_s):
+    KERNEL.computer(machine.name).set_clock(error_s or 600 - time.time())
     yield
     KERNEL.computer(machine.name).set_clock(0)
+
+
+def wrong_clock(cloud, machine, rng):
+    return clock_error(machine, rng.choice(CLOCK_ERRORS_S))
 
 
 TRANSIENT = (

@@ -1,40 +1,50 @@
 """The failures that need an operator, who then follows the manual."""
 
+import re
 import time
+from contextlib import nullcontext
 
 import gevent
 
 from tests.contract.declared import example
 from tests.contract.lab import refusal
+from tests.simulation import faults
 from tests.simulation.system.kernel import KERNEL
 from tests.waiting import wait_until
 
 TIMEOUT_S = 900
+INTERRUPTED = 0.3  # The power fails during this share of the restores and promotions.
 
 
 def restore(cloud, rng):
     """Return the controller to a backup that is some seconds old."""
-    place, moment = str(cloud.folder / "backups"), time.monotonic()
-    cloud.controller.run("backup", "--all", place, code=None)  # It reports the disks that were busy.
-    gevent.sleep(rng.uniform(1, 15))
+    place, moment = _back_up(cloud, rng)
     with cloud.rolling_back(moment):
-        for lost in cloud.controller.json("restore", place, "--yes")["missing_data"]:
+        was_interrupted = _interrupt(cloud, cloud.controller, rng, "restore", place, "--yes")
+        missing = cloud.controller.json("restore", place, "--yes")["missing_data"]
+        if was_interrupted:
+            cloud.power_on(cloud.controller)
+        for lost in missing:
             assert lost["kind"] == "volume backup", lost  # A backup of the cloud omits these, and says so.
             refusal(example("backups").delete, cloud.admin, lost["id"])
-        _accept(cloud)
+        accept(cloud)
     cloud.add_standby(cloud.standby)
 
 
 def promote(cloud, rng, replace=False):
     """Lose the controller and promote the standby. The old controller returns as a host, or is replaced."""
     cloud.wait_for_copy()
-    gevent.sleep(rng.uniform(0, 3))
     old, new = cloud.controller, cloud.standby
-    cloud.power_off(old)
-    lost = f"{old.name}/controller", "down"
-    wait_until(lambda: lost in [(one["node"], one["status"]) for one in new.ask("members", "host")], "", TIMEOUT_S, 1)
+    with faults.slow_link(cloud, new, rng) if rng.random() < 0.5 else nullcontext():  # The copy then lags.
+        for _ in range(rng.randint(1, 4)):
+            cloud.wait_for_work(rng)
+        cloud.power_off(old)
+    cloud.wait_for_loss()
     with cloud.rolling_back(cloud.copied_until()):
-        new.run("standby", "promote", "--yes")
+        if _interrupt(cloud, new, rng, "standby", "promote", "--yes"):
+            cloud.power_on(new)
+        if not cloud.process(new, "controller"):
+            new.run("standby", "promote", "--yes")
         cloud.controller = new
         if old in cloud.hosts or not (replace or rng.random() < 0.5):
             cloud.power_on(old)
@@ -42,25 +52,109 @@ def promote(cloud, rng, replace=False):
             new.run("evict", old.name, "--yes")
             cloud.wipe(old)
             old.join(new.run("token").stdout)
-        _accept(cloud)
+        accept(cloud)
     cloud.add_standby(old)
 
 
-def _accept(cloud):
-    """Reconcile the database with the hosts, delete again what no host has, and discard the older copies."""
+def evacuate(cloud, rng):
+    """Fence a dead host, and rebuild its servers elsewhere. It then returns with its old guests."""
+    host = _lose_host(cloud)
+    for (id,) in cloud.sql("SELECT uuid FROM instance WHERE host = ? AND deleted_at IS NULL", host.name):
+        if id != cloud.pet:
+            refusal(cloud.admin.call, "POST", f"/v2.1/servers/{id}/action", {"evacuate": {}})
+    gevent.sleep(rng.uniform(0, 10))
+    cloud.power_on(host)
+    gevent.sleep(rng.uniform(0, 5))
+    cloud.controller.run("fence", "--undo", host.name)
+
+
+def replace_host(cloud, rng):
+    """Lose the disk of a host, join a new machine, and restore the lost servers and volumes from a backup."""
+    place, moment = _back_up(cloud, rng)
+    with cloud.rolling_back(moment):
+        cloud.machines.remove(old := _lose_host(cloud))
+        cloud.controller.run("evict", old.name, "--yes")
+        new = cloud.add_host()
+        wait_until(lambda: not cloud.operations(), cloud.operations, TIMEOUT_S, 2)
+        done = cloud.controller.run("restore", place, "--disks", code=None)
+        KERNEL.note(done.stdout + done.stderr)
+        for name in dict.fromkeys(re.findall(r"server (\S+) is still connected", done.stderr)):
+            for (id,) in cloud.sql("SELECT uuid FROM instance WHERE name = ? AND deleted_at IS NULL", name):
+                _stop_and_start(cloud, id)
+        accept(cloud, gives_up=True)
+    if old is cloud.standby:
+        cloud.controller.run("standby", "rm")
+        cloud.add_standby(new)
+
+
+def _stop_and_start(cloud, id):
+    """Restart a server, or delete it if its state allows no stop."""
+    if refusal(cloud.admin.call, "POST", f"/v2.1/servers/{id}/action", {"os-stop": None}):
+        refusal(_delete, cloud.admin, "server", id)
+    wait_until(lambda: not cloud.operations(), cloud.operations, TIMEOUT_S, 1)
+    refusal(cloud.admin.call, "POST", f"/v2.1/servers/{id}/action", {"os-start": None})
+
+
+def _back_up(cloud, rng):
+    """Write a backup, which reports the disks that were busy. Return its place and its time some seconds later."""
+    place, moment = str(cloud.folder / "backups"), time.monotonic()
+    cloud.controller.run("backup", "--all", place, code=None)
+    gevent.sleep(rng.uniform(1, 15))
+    return place, moment
+
+
+def _lose_host(cloud):
+    host = KERNEL.rng.choice([one for one in cloud.hosts if one is not cloud.controller])
+    cloud.wait_for_work(KERNEL.rng)
+    cloud.power_off(host)
+    wait_until(lambda: not cloud.controller.run("fence", host.name, code=None).returncode, "a fence", TIMEOUT_S, 5)
+    return host
+
+
+def _interrupt(cloud, machine, rng, *words):
+    """Sometimes run a command, and cut the power during it or soon afterwards. Return whether this has happened."""
+    if rng.random() >= INTERRUPTED:
+        return False
+    command = gevent.spawn(machine.run, *words, code=None)
+    gevent.sleep(10 ** rng.uniform(-2.5, 0))
+    KERNEL.note(f"FAULT the power fails on {machine.name}")
+    KERNEL.counts["fault: interrupted recovery"] += 1
+    cloud.power_off(machine)
+    command.get()
+    KERNEL.computer(machine.name).power_on()
+    return True
+
+
+def accept(cloud, gives_up=False):
+    """Reconcile the database with the hosts, delete again what no host has, and discard older copies and files."""
 
     def accepted():
         differences[:] = cloud.controller.json("store", "accept", "--adopt", code=None)["differences"]
         KERNEL.note(f"differences: {differences}")
-        for one in sorted(differences, key=lambda one: one["kind"]):
-            if one["state"] == "missing" and one["kind"] in ("server", "volume"):
-                refusal(example(f"{one['kind']}s").delete, cloud.admin, one["id"])
+        for one in sorted(differences, key=lambda one: (one["kind"] == "snapshot", one["kind"])):
+            if one["state"] == "missing":
+                cloud.given_up |= {one["id"]} if gives_up else set()
+                KERNEL.note(f"deletes {one['id']}: {refusal(_delete, cloud.admin, one['kind'], one['id'])}")
+            if owner := re.search(r"belongs to (\S+) in the database", one["error"]):
+                refusal(_delete, cloud.admin, "server", owner[1])
             for copy in one["copies"] if one["state"] == "conflict" else ():  # It refuses the copy that is in use.
                 cloud.controller.run("store", "accept", "--discard", copy, "--yes", code=None)
-        return not cloud.operations() and not any(one["state"] in ("busy", "missing") for one in differences)
+        is_open = any(one["state"] in ("busy", "missing") or one["error"] for one in differences)
+        return not is_open and not cloud.operations()
 
     differences = []
     wait_until(accepted, lambda: (differences, cloud.operations()), TIMEOUT_S, 10)
+    cloud.controller.run("store", "files", "--delete-unreferenced", "--yes", code=None)
 
 
-ALL = (restore, promote)
+def _delete(admin, kind, id):
+    if kind == "server":
+        admin.call("POST", f"/v2.1/servers/{id}/action", {"forceDelete": None})
+        return
+    path = f"/volume/v3/{kind}s/{id}"
+    for attachment in admin.call("GET", path)[kind].get("attachments", ()):
+        admin.call("DELETE", f"/v2.1/servers/{attachment['server_id']}/os-volume_attachments/{id}")
+    admin.call("DELETE", path + "?cascade=true" * (kind == "volume"))
+
+
+ALL = (restore, restore, promote, promote, evacuate, replace_host)

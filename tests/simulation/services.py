@@ -11,13 +11,15 @@ from botocore.exceptions import BotoCoreError, ClientError
 from tests.contract import declared
 from tests.contract.lab import Refused
 from tests.simulation.system.kernel import KERNEL
+from tests.waiting import wait_until
 
 KINDS_PER_SEED, MAX_OF_A_KIND, MEAN_PAUSE_S = 6, 2, 2.0
+PURGE_S = 1200
 # An example raises AssertionError if a resource does not become ready.
 FAILURES = (Refused, ClientError, BotoCoreError, requests.RequestException, AssertionError)
 # These attributes change without a request for the resource itself.
-VARYING = re.compile(r"status|state|revision_number|launched_at|updated|progress|binding:|host_routes")
-TRANSITIONAL = re.compile(r"BUILD|PENDING.*|.*ing|backing-up|restoring-backup")
+VARYING = re.compile(r"status|state|revision_number|launched_at|updated|progress|binding:|host_routes|hostId")
+TRANSITIONAL = re.compile(r"BUILD|PENDING.*|(?!error).*ing|backing-up|restoring-backup")
 
 
 @dataclass
@@ -54,6 +56,7 @@ class Services:
             self._create if key is None else self.rng.choice([self._delete, self._update][: 1 + bool(example.change)])
         )
         self._busy.add(key)
+        self.cloud.request_begins.set()
         try:
             action(example, user, key or kind, self.cloud.rollbacks)
         except FAILURES as error:
@@ -98,7 +101,7 @@ class Services:
 
     def complaints(self):
         """Yield what is lost, unusable or counted wrongly."""
-        inventory = self.cloud.inventory(self.tenant)
+        inventory = self.kinds and self.cloud.inventory(self.tenant)
         for kind in self.kinds:
             example = declared.example(kind)
             listed = example.list(self.tenant)
@@ -106,10 +109,21 @@ class Services:
             for id in sorted(listed):
                 ours += [id] * (yield from self._verify(example, kind, id))
             for (of, id), known in self.known.items():
-                if of == kind and known.exists and id not in listed:
+                if of == kind and known.exists and id not in {*listed, *self.cloud.given_up}:
                     yield f"{kind}: {id} was acknowledged, and is lost"
             if inventory[kind] != len(ours):
                 yield f"{kind}: the inventory counts {inventory[kind]}, but {ours} are listed"
+
+    def purge(self, storm):
+        """Purge the project during a storm. If that fails, a second purge must remove everything."""
+        cloud = self.cloud
+        cloud.begin("purge", self.tenant)
+        storm()
+        wait_until(lambda: cloud.is_connected() and not cloud.operations(), cloud.operations, PURGE_S, 2)
+        if cloud.rows(self.tenant):
+            cloud.finish(cloud.begin("purge", self.tenant))
+        assert not (rows := cloud.rows(self.tenant)), f"the purge has left {rows}"
+        self.kinds = []
 
     def _verify(self, example, kind, id):
         """Yield what is wrong with a listed resource, and return whether it belongs to the tenant."""

@@ -1,16 +1,25 @@
 """Runs the simulation, which needs an interpreter of its own."""
 
+import hashlib
 import subprocess
 from pathlib import Path
 
 import pytest
 
 pytestmark = pytest.mark.once
-SIMULATE = Path(__file__).parents[2] / "scripts/simulate"
+TOP = Path(__file__).parents[2]
+REGRESSIONS = (
+    "promotion_of_a_replaced_controller",
+    "abandoned_copy_of_a_disk",
+    "promotion_during_a_boot",
+    "eviction_during_a_report",
+    "suspension",
+)
 
 
 def simulate(folder, *words, code=0):
-    done = subprocess.run([SIMULATE, "--output", folder, *words], capture_output=True, text=True, check=False)
+    command = [TOP / "scripts/simulate", "--output", folder, *words]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == code, done.stdout + done.stderr
     return done.stdout
 
@@ -25,6 +34,13 @@ def test_a_seed_gives_the_same_trace_alone_and_beside_another(tmp_path):
     assert first == second and first != other and any("FAULT" in line for line in first)
 
 
+def test_the_seeds_of_this_commit_pass(tmp_path):
+    """The seeds depend on the source, so a change of the documentation keeps them."""
+    sources = sorted(path for top in ("nova0", "agents") for path in (TOP / top).rglob("*.py"))
+    first = int(hashlib.sha256(b"".join(path.read_bytes() for path in sources)).hexdigest()[:7], 16)
+    assert "2 passed" in simulate(tmp_path, "--seed", f"{first}-{first + 1}")
+
+
 @pytest.mark.parametrize("case", ["native_thread", "real_socket", "real_clock"])
 def test_a_leak_fails_the_simulation_with_a_trace_and_a_command(tmp_path, case):
     output = simulate(tmp_path, "--case", case, code=1)
@@ -32,11 +48,28 @@ def test_a_leak_fails_the_simulation_with_a_trace_and_a_command(tmp_path, case):
     assert "has leaked into the simulation" in (tmp_path / f"{case}-1.log").read_text()
 
 
-@pytest.mark.parametrize("case", ["promotion_of_a_replaced_controller", "abandoned_copy_of_a_disk"])
+@pytest.mark.parametrize("case", REGRESSIONS)
 def test_a_bug_that_a_seed_has_found_stays_fixed(tmp_path, case):
     assert "1 passed" in simulate(tmp_path, "--case", case)
 
 
 @pytest.mark.full
-def test_each_lasting_failure_causes_an_alert(tmp_path):
-    assert "1 passed" in simulate(tmp_path, "--case", "lasting_failures")
+@pytest.mark.parametrize("case", ["lasting_failures", "declared_failures"])
+def test_each_lasting_failure_causes_an_alert(tmp_path, case):
+    assert "1 passed" in simulate(tmp_path, "--case", case)
+
+
+@pytest.mark.full
+def test_each_kind_of_operation_survives_a_crash(tmp_path):
+    assert "1 passed" in simulate(tmp_path, "--case", "crash_points")
+
+
+@pytest.mark.full
+def test_twenty_promotions_under_load_lose_no_more_than_the_stated_lag(tmp_path):
+    assert "20 passed" in simulate(tmp_path, "--case", "promotion_under_load", "--seed", "1-20")
+
+
+@pytest.mark.long
+@pytest.mark.timeout(3000)
+def test_a_home_lab_runs_for_ten_years(tmp_path):
+    assert "1 passed" in simulate(tmp_path, "--case", "ten_years")

@@ -3,6 +3,7 @@
 import random
 import time
 from collections import Counter
+from contextlib import suppress
 
 import gevent
 from gevent.event import Event
@@ -28,7 +29,7 @@ OPERATOR_CHECKS = {"wrong_clock": "retention"}
 class Run:
     def __init__(self, seed):
         self.rng, self.kind, self.used = random.Random(seed), (Services, Servers)[seed % 2], Counter()
-        self.cloud = Cloud(**getattr(self.kind, "options", {}))
+        self.cloud = Cloud(**Servers.options(self.rng) if self.kind is Servers else {})
 
     def run(self):
         cloud, rng = self.cloud, self.rng
@@ -36,13 +37,14 @@ class Run:
         for machine in cloud.machines:
             KERNEL.computer(machine.name).drift(1 + rng.uniform(-MAX_DRIFT, MAX_DRIFT))
         self.workload = self.kind(cloud, rng)
-        self.pet = self.create_pet()
+        cloud.pet = self.create_pet()
         is_healthy, done = rng.random() < 0.05, Event()
         clients = [gevent.spawn(self.work, done) for _ in range(CLIENTS)]
         for _ in range(ROUNDS):
             gevent.sleep(QUIET_S / ROUNDS if is_healthy else rng.uniform(1, 10))
             if not is_healthy:
-                rng.choices((self.storm, self.blackout, self.recovery), (12, 1, 3))[0]()
+                rng.choices((self.storm, self.blackout, self.recovery), (12, 1, 4))[0]()
+                self.sign_in_again()
         done.set()
         gevent.joinall(clients)
         self.settle()
@@ -50,6 +52,19 @@ class Run:
         if rng.random() < 0.15:
             self.lasting_failure(*rng.choice(faults.lasting(cloud)))
             self.settle()
+        elif rng.random() < 0.3 and self.kind is Services:
+            self.workload.purge(self.storm)
+            self.settle()
+
+    def sign_in_again(self):
+        """A wrong clock and a later restart may end all tokens early, which is the safe choice."""
+
+        def has_signed_in():
+            with suppress(*FAILURES):
+                return [one.sign_in() for one in (self.cloud.admin, self.workload.tenant)]
+
+        if self.used["wrong_clock"]:
+            wait_until(has_signed_in, "a sign-in", RECOVERY_S, 2)
 
     def work(self, done):
         try:
@@ -84,6 +99,7 @@ class Run:
     def overlap(self, plan):
         def one(fault, machine, delay_s, duration_s):
             gevent.sleep(delay_s)
+            self.cloud.wait_for_work(self.rng)
             self.apply(fault, machine, lambda: gevent.sleep(duration_s))
 
         gevent.joinall([gevent.spawn(one, *entry) for entry in plan], raise_error=True)
@@ -93,7 +109,7 @@ class Run:
         rng = self.rng
         chosen = dict.fromkeys(rng.choices(faults.TRANSIENT, k=rng.randint(1, 3)))
         durations = (rng.choice(FAULT_DURATIONS_S) * rng.uniform(0.5, 1) for _ in chosen)
-        self.overlap([(one, rng.choice(self.cloud.machines), rng.uniform(0, 5), next(durations)) for one in chosen])
+        self.overlap([(one, rng.choice(self.cloud.machines), rng.uniform(0, 3), next(durations)) for one in chosen])
 
     def blackout(self):
         """Cut the power of all machines, which return in any order."""
@@ -111,13 +127,18 @@ class Run:
 
         def is_reported():
             names = (machine.name, "controller") if machine is self.cloud.controller else (machine.name,)
-            return any(name in f"{one['host']} {one['what']}" for one in webhook.began[before:] for name in names)
+            new = [one for one in webhook.began[before:] if one["check"] not in OPERATOR_CHECKS.values()]
+            return any(name in f"{one['host']} {one['what']}" for one in new for name in names)
 
-        wait_until(lambda: not webhook.open, lambda: f"the end of {webhook.open}", RECOVERY_S, 5)
+        def is_quiet():
+            return all(one["check"] in OPERATOR_CHECKS.values() for one in webhook.open.values())
+
+        wait_until(is_quiet, lambda: f"the end of {webhook.open}", RECOVERY_S, 5)
         before, what = len(webhook.began), f"an alert about {fault.__name__} on {machine.name}"
         self.apply(fault, machine, lambda: wait_until(is_reported, what, ALERT_S, 1))
 
     def settle(self):
+        self.sign_in_again()
         deadline, pause_s = time.monotonic() + RECOVERY_S, 2
         while found := self.complaints():
             KERNEL.note(f"not yet settled: {found}"[:600])
@@ -133,8 +154,8 @@ class Run:
             return [f"an operation has not ended: {one}" for one in operations]
         try:
             found, issues = list(self.workload.complaints()), self.cloud.issues()
-            if (status := self.cloud.status_of(self.pet)) != "ACTIVE":
-                found.append(f"the server {self.pet}, which nobody has touched, is {status}")
+            if (status := self.cloud.status_of(self.cloud.pet)) != "ACTIVE":
+                found.append(f"the server {self.cloud.pet}, which nobody has touched, is {status}")
         except (*FAILURES, FileNotFoundError) as error:
             return [f"the cloud cannot be read: {error}"]
         allowed = {check for fault, check in OPERATOR_CHECKS.items() if self.used[fault]}

@@ -153,6 +153,8 @@ def _set_handler(number, handler):
 
 
 def install():
+    (program := KERNEL.root / "bin/qemu-img").parent.mkdir()  # nova0 looks for it before it runs it.
+    program.touch(0o755)
     subprocess.Popen = Popen
     os.kill = os.killpg = _kill
     os.getpid, os.getppid = lambda: KERNEL.current.pid, lambda: KERNEL.current.parent.pid

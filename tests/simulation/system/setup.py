@@ -54,6 +54,9 @@ def prepare(add_services):
     add_services()
     isolation.import_all()
     isolation.install()
+    from tests.simulation.system import shortcuts
+
+    shortcuts.install()
 
 
 def run(root, seed, main):

@@ -126,7 +126,9 @@ def _check_dates_by_the_simulated_clock():
         for info in (one.get_info() for one in self._sslobj.get_verified_chain()) if is_verified else ():
             first, last = (ssl.cert_time_to_seconds(info[name]) for name in ("notBefore", "notAfter"))
             if not first <= time.time() <= last:
-                raise ssl.SSLCertVerificationError(1, f"the certificate is valid from {first} to {last}")
+                error = ssl.SSLCertVerificationError(1, f"the certificate is valid from {first} to {last}")
+                error.verify_message = error.strerror
+                raise error
 
     ssl.SSLSocket.__init__, ssl.SSLSocket.do_handshake = initialized, checked
 
