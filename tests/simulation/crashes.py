@@ -37,15 +37,23 @@ class Crashes(Servers):
         with suppress(ConnectionClosedError):  # The controller may crash before it answers.
             self.tenant.aws.ec2.modify_volume(VolumeId=VOLUME.id_of(server), Size=5)
 
-    def crash(self, process, name, point):
-        """Return the operation's final state, and verify the cloud."""
+    def crash(self, process, name, point, may_skip=False):
+        """Return the operation's final state, and verify the cloud. Return None if `may_skip` allows no crash."""
         KERNEL.note(f"FAULT {process.name} will crash at {point} during {name}")
         case = CASES[name]
         server = ready_for(self, case)
         process.assign(vars(crashpoints), _at=point, _left=1)
         asking = gevent.spawn(Crashes.extend_root_disk if name == "extend-root" else case.ask, self, server)
-        wait_until(lambda: process.returncode is not None, f"a crash at {point}")
+
+        def is_skipped():
+            return may_skip and asking.ready() and process.returncode is None and not self.cloud.operations()
+
+        wait_until(lambda: process.returncode is not None or is_skipped(), f"a crash at {point}")
         asking.get()
+        if process.returncode is None:
+            process.assign(vars(crashpoints), _at="")
+            self.clear()
+            return None
         wait_until(self.cloud.is_connected, "all machines are connected", interval_s=0.1)
         checker.settle(self)
         query = "SELECT state, subject FROM operation WHERE kind = ? ORDER BY id DESC LIMIT 1"
@@ -67,8 +75,10 @@ def main():
         return cloud.process(cloud.controller, "controller")
 
     for kind, name in FIRST_OF_KIND.items():
-        point = f"{kind}.{rng.choice(kinds.known()[kind].steps)}.{rng.choice(MOMENTS)}"
-        assert client.crash(controller(), name, point) == "done", point
+        steps = kinds.known()[kind].steps  # Some run only for certain servers, such as those with a root volume.
+        points = (f"{kind}.{step}.{rng.choice(MOMENTS)}" for step in rng.sample(steps, len(steps)))
+        states = (client.crash(controller(), name, point, may_skip=True) for point in points)
+        assert next(filter(None, states), None) == "done", kind
         client.crash(cloud.process(cloud.host, "host"), name, rng.choice(HOST_POINTS))
     client.fails = "export_disk"
     for name in ("shelve", "migrate"):

@@ -27,6 +27,7 @@ SERVER_COPIES = 3
 MAY_GROW = (
     *("table past_instance", "table volume_usage", "table instance_action", "lab1/state/log", "lab2/state/log"),
     "lab1/state/history in",  # Its files have a fixed size, and the first may be written late. Their number counts.
+    "nas/blocks in",  # Each backup contains the tables above. The number of blocks counts.
 )
 
 
@@ -106,8 +107,10 @@ class HomeLab(Cloud):
         copies = self.sql("SELECT name FROM image WHERE deleted_at IS NULL AND name != 'tiny'")
         assert len(copies) == SERVER_COPIES, copies
         self.controller.run("backup", "verify", str(self.repository))
+        self.leave_alone(0)  # The nightly backup may have begun meanwhile.
         times = {name: datetime.strptime(name[7:], "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC) for name in self.made}
-        newest_first, wanted = sorted(times, key=times.get, reverse=True), set()
+        wanted = {name for name, moment in times.items() if moment.timestamp() > time.time()}  # A wrong clock made it.
+        newest_first = sorted(times.keys() - wanted, key=times.get, reverse=True)
         assert time.time() - times[newest_first[0]].timestamp() < DAY_S
         for pattern, count in KEPT.items():
             periods = {}

@@ -137,6 +137,8 @@ def accept(cloud, gives_up=False):
                 KERNEL.note(f"deletes {one['id']}: {refusal(_delete, cloud.admin, one['kind'], one['id'])}")
             if owner := re.search(r"belongs to (\S+) in the database", one["error"]):
                 refusal(_delete, cloud.admin, "server", owner[1])
+            if one["detail"].endswith("the database uses none"):
+                cloud.controller.run("store", "accept", "--choose", KERNEL.rng.choice(one["copies"]), code=None)
             for copy in one["copies"] if one["state"] == "conflict" else ():  # It refuses the copy that is in use.
                 cloud.controller.run("store", "accept", "--discard", copy, "--yes", code=None)
         is_open = any(one["state"] in ("busy", "missing") or one["error"] for one in differences)

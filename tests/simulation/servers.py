@@ -16,9 +16,10 @@ from tests.simulation.system.kernel import KERNEL
 
 SERVERS, VOLUMES, MEAN_PAUSE_S = 3, 2, 2.0
 ON_VOLUMES = ("attach-volume", "attach-volume", "detach-volume", "swap-volume")
-# A forgotten operation leaves a copy for three days, or a former disk until the server is deleted. A rebuilt server
-# has its earlier name again.
-AFTER_A_ROLLBACK = re.compile(r": copies: |the data of |: (shared disks|disks of \S+): too many .*, missing \[\]")
+# A forgotten operation leaves a copy for three days, or files until its server is deleted (docs/how-to/restore.md).
+# A rebuilt server has its earlier name again.
+LEFTOVER_FILES = r": ((shared )?(disks|folders)|records|disks of \S+): too many .*, missing \[\]"
+AFTER_A_ROLLBACK = re.compile(f": copies: |the data of |{LEFTOVER_FILES}")
 
 
 def _mark_disks():

@@ -123,7 +123,7 @@ class Services:
         if cloud.rows(self.tenant):
             cloud.finish(cloud.begin("purge", self.tenant))
         assert not (rows := cloud.rows(self.tenant)), f"the purge has left {rows}"
-        self.kinds = []
+        self.kinds, self.tenant = [], cloud.admin
 
     def _verify(self, example, kind, id):
         """Yield what is wrong with a listed resource, and return whether it belongs to the tenant."""
