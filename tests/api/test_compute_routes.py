@@ -8,6 +8,7 @@ import pytest
 from nova0.controller.api import compute as compute_api
 from nova0.controller.api import unimplemented
 from nova0.controller.api.resource import routes_of
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.covers("S063", "S074")
 PAGE = Path(__file__).parents[2] / "docs/reference/api-differences.md"
@@ -41,8 +42,12 @@ def test_the_manual_lists_exactly_the_routes_that_answer_501(cloud, compute):
 @pytest.mark.parametrize("root", ["/v2", "/v2.1"])
 def test_volumes_boot_is_an_alias_of_servers(cloud, compute, root):
     server, alias = compute.boot("web"), f"{root}/os-volumes_boot"
-    for path in ("", "/detail", f"/{server}"):
-        assert cloud.demo.get(alias + path).json() == cloud.demo.get(f"{root}/servers{path}").json()
+
+    def agree():  # A report of the host can change a server between two requests.
+        paths = ("", "/detail", f"/{server}")
+        return all(cloud.demo.get(alias + one).json() == cloud.demo.get(f"{root}/servers{one}").json() for one in paths)
+
+    wait_until(agree, "the alias shows the same servers")
     assert cloud.demo.put(f"{alias}/{server}", {"server": {"name": "new"}}).json()["server"]["name"] == "new"
     assert cloud.demo.post(f"{alias}/{server}/action", {"os-resetState": {"state": "error"}}).status_code == 403
     assert cloud.demo.post(f"{alias}/{server}/action", {"os-stop": None}).status_code == 202

@@ -93,7 +93,9 @@ def crash_everywhere(world, option, name, way, fails_at=None):
     for setting in OPTIONS.items():
         option(*setting)
     case = replace(CASES[name], fails_at=fails_at or CASES[name].fails_at)
-    points = run(world, case, way == "back")
+    # Background work can add a commit to a run, so only the points that two runs share count.
+    first, second = (run(world, case, way == "back") for _ in range(2))
+    points = [point for number, point in enumerate(first) if first[:number].count(point) < second.count(point)]
     assert points
     for number, point in enumerate(points):
         before = points[:number].count(point)
