@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.selection import REPO, affected, core, shards
+from tests.selection import REPO, affected, core, shards, sql_coverage
 from tests.selection.costs import STORES, Costs, split
 
 OUTSIDE_GATE = {"full", "timing", "long"}
@@ -21,7 +21,7 @@ SIGNS = {
     "long": "mark.long",
     "postgresql": "mark.postgresql",
 }
-# The full tier runs the tests of these directories a second time, on PostgreSQL.
+# The full tier repeats tests of these directories on PostgreSQL. tests/selection/README.md says which ones.
 USE_THE_STORE = tuple(
     f"tests/{name}/"
     for name in (
@@ -35,7 +35,15 @@ USE_THE_STORE = tuple(
         "unit/store",
     )
 )
+# These have several processes, test the database layer itself, or send values that the databases treat differently.
+ALWAYS_ON_POSTGRESQL = (
+    "tests/faults/",
+    "tests/unit/store/",
+    "tests/api/test_hostile_requests.py",
+    "tests/api/test_sent_is_shown.py",
+)
 _core, _costs = functools.cache(core.Core.load), functools.cache(Costs.load)
+_listed = functools.cache(sql_coverage.load)
 
 
 def sample(cases, gate):
@@ -70,6 +78,16 @@ def cost_level(marks: set[str], store: str) -> str:
 def repeats_on(store: str, file: str) -> bool:
     """Return whether the full tier runs the tests of a file on this store."""
     return store == "sqlite" or file.startswith(USE_THE_STORE)
+
+
+def always_repeats(test: str, marks: set[str]) -> bool:
+    return "postgresql" in marks or test.startswith(ALWAYS_ON_POSTGRESQL)
+
+
+def adds_coverage(store: str, test: str, marks: set[str]) -> bool:
+    """Return whether the full tier needs this test on this store. A test without a record may send new statements."""
+    is_recorded = _costs().has("sqlite", *split(test))
+    return store == "sqlite" or not is_recorded or always_repeats(test, marks) or test in _listed()
 
 
 def required_in_gate() -> set[str]:
@@ -132,7 +150,8 @@ def _runs(test: str, marks: set[str], option) -> bool:
         return test in _selection(option.selection, option.store).get(file, ())
     if option.tier == "core":
         return is_selected(marks, "gate", option.store) and _core().contains(option.store, file, name)
-    return is_selected(marks, option.tier, option.store)
+    is_needed = option.tier not in ("full", "timing") or adds_coverage(option.store, test, marks)
+    return is_needed and is_selected(marks, option.tier, option.store)
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:

@@ -7,7 +7,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.selection import RECORDS, REPO, changes, core, costs, coverage_map, plan, probes, shards
+from tests import tiers
+from tests.selection import RECORDS, REPO, changes, core, costs, coverage_map, plan, probes, shards, sql_coverage
 from tests.selection.affected import Affected
 from tests.selection.costs import STORES, Costs
 
@@ -54,13 +55,24 @@ def instrument(_):
     probes.install(RECORDS)
 
 
+def _choose_for_postgresql(marks: dict[str, set[str]], records) -> set[str]:
+    """Save the list of tests that add coverage on PostgreSQL, and return all tests that run there."""
+    possible = {test for test, its in marks.items() if not its & {"once", "long"}}
+    candidates = {test for test in possible if tiers.repeats_on("postgresql", test)}
+    always = {test for test in possible if tiers.always_repeats(test, marks[test])}
+    listed = sql_coverage.updated(sql_coverage.load(), records, candidates, always)
+    sql_coverage.FILE.write_text(sql_coverage.text(listed))
+    return listed | always
+
+
 def save(_):
     """Write the records of all recorded runs of this checkout into the checked-in files."""
     probes.uninstall()
     records = [json.loads(path.read_text()) for path in sorted(RECORDS.glob("*-tests-*.json"))]
     known = Costs.load()
     known.update(records)
-    known.keep_only(collect())
+    known.keep_only(marks := collect())
+    known.keep_only(_choose_for_postgresql(marks, records), ["postgresql"])
     costs.FILE.write_text(costs.HEADER + known.text())
     cost_s = {record["file"]: shards.file_s(known, record["file"], ["sqlite"]) for record in records}
     coverage_map.FILE.write_text(coverage_map.text(coverage_map.updated(coverage_map.load(), records, cost_s)))

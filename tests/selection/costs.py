@@ -91,10 +91,10 @@ class Costs:
         for (key, name, level), cost in totals.items():
             self.files[key].tests.setdefault(name, [0, 0, 0])[level] = max(round(cost, 2), 0.01)
 
-    def keep_only(self, test_ids):
-        """Forget the tests that no longer exist."""
+    def keep_only(self, test_ids, stores=STORES):
+        """Forget the tests that no longer run on these stores."""
         existing = {split(test_id) for test_id in test_ids}
-        for (_, file), known in self.files.items():
+        for file, known in ((file, known) for (store, file), known in self.files.items() if store in stores):
             known.tests = {name: cost for name, cost in known.tests.items() if (file, name) in existing}
 
     def text(self):

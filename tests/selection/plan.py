@@ -10,7 +10,7 @@ from tests.selection import costs as cost_file
 from tests.selection.core import Core
 from tests.selection.costs import STORES, Costs, split
 
-BUDGET_S = 1020  # Installing, linting, collecting and starting the workers take the rest of 25 minutes.
+BUDGET_S = 740  # Installing and collecting take five of the 25 minutes, and a slow machine needs 1.5 times the costs.
 SLICE_S = 120  # The tests of changed files leave this much for the rotation.
 INDIRECT_DELAY = 8  # The tests of a changed helper, script or document wait this many times longer than others.
 MAX_PART_S = 45  # A file that costs more is selected in parts, so that each part fits into a slice.
@@ -44,7 +44,8 @@ def cases_of(marks: dict[str, set[str]], costs: Costs, core: Core) -> list[Case]
         for test, its in marks.items():
             file, name = split(test)
             in_gate = tiers.is_selected(its, "gate", store)
-            if not (tiers.is_selected(its, "full", store) and (in_gate or tiers.repeats_on(store, file))):
+            repeats = tiers.repeats_on(store, file) and tiers.adds_coverage(store, test, its)
+            if not (tiers.is_selected(its, "full", store) and (in_gate or repeats)):
                 continue
             cost = costs.test_s(store, file, name, levels[test])
             each = cost / counts[file, name, levels[test]] if cost else cost_file.NEW_TEST_S

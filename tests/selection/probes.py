@@ -1,4 +1,4 @@
-"""Measures which blocks of nova0 run, in every process that a test starts.
+"""Measures which blocks of nova0 run and which SQL statements they send, in every process that a test starts.
 
 `install` replaces the cached bytecode of each module with a version in which every block of a function first sets one
 byte of a file that all processes of a pytest worker have mapped. The sources do not change.
@@ -17,17 +17,21 @@ from tests.selection import REPO
 
 PACKAGES = ("nova0", "agents")
 VARIABLE = "TEST_PROBES_FILE"  # Many tests remove the variables that begin with NOVA0_.
-MAX_PROBES = 1 << 17
+MAX_PROBES, STATEMENT_SLOTS = 1 << 17, 1 << 21
+SIZE = MAX_PROBES + STATEMENT_SLOTS
 CHECKED_HASH = 0b11  # These flags of a .pyc file make Python compile the source again once it changes (PEP 552).
 _MAP_FILE = f"""
 import builtins, mmap, os
 try:
     with open(os.environ["{VARIABLE}"], "r+b") as file:
-        builtins._probes = mmap.mmap(file.fileno(), {MAX_PROBES})
+        builtins._probes = mmap.mmap(file.fileno(), {SIZE})
 except (KeyError, OSError):
-    builtins._probes = bytearray({MAX_PROBES})
+    builtins._probes = bytearray({SIZE})
 """
 _PROLOGUE = f"if not hasattr(__import__('builtins'), '_probes'): exec({_MAP_FILE!r}, {{}})"
+_SQLITE_BACKEND = "db/backends/sqlite.py"
+# Statements that differ only in numbers or in the length of a list share a slot.
+_STATEMENT_HASH = "__import__('zlib').crc32(sql.encode().translate(None, b'?,() 0123456789'))"
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 _BRANCHES = (ast.If, ast.For, ast.While, ast.Try, ast.With, ast.Match)
 
@@ -69,6 +73,10 @@ def instrumented(source, filename, new_probe):
     """Compile a module with probes. `new_probe(line)` returns the index of the byte for the block at that line."""
     tree = ast.parse(source, filename)
     _add_probes(tree, new_probe)
+    if filename.endswith(_SQLITE_BACKEND):
+        (execute,) = (one for one in ast.walk(tree) if isinstance(one, _FUNCTIONS) and one.name == "execute_sql")
+        probe = f"_probes[{MAX_PROBES} + {_STATEMENT_HASH} % {STATEMENT_SLOTS}] = 1"
+        execute.body.insert(0, _statement(probe, execute.lineno))
     start = next((index for index, one in enumerate(tree.body) if not _is_header(one)), len(tree.body))
     tree.body.insert(start, _statement(_PROLOGUE, 1))
     return compile(tree, filename, "exec", dont_inherit=True)
@@ -106,17 +114,25 @@ class Probes:
 
     def __init__(self, directory: Path, file: Path):
         self._blocks = json.loads((directory / "blocks.json").read_text())
-        file.write_bytes(bytes(MAX_PROBES))
+        file.write_bytes(bytes(SIZE))
         file.chmod(0o666)  # Some processes run as other users.
         os.environ[VARIABLE] = str(file)
         with file.open("r+b") as opened:
-            self._bytes = builtins._probes = mmap.mmap(opened.fileno(), MAX_PROBES)
+            self._bytes = builtins._probes = mmap.mmap(opened.fileno(), SIZE)
 
     def take(self) -> dict[str, list[int]]:
         """Return the first lines of the blocks that ran since the last call, by source file."""
         lines = {}
-        for (name, line), ran in zip(self._blocks, self._bytes[:], strict=False):
+        for (name, line), ran in zip(self._blocks, self._bytes[:MAX_PROBES], strict=False):
             if ran:
                 lines.setdefault(name, []).append(line)
-        self._bytes[:] = bytes(MAX_PROBES)
+        self._bytes[:MAX_PROBES] = bytes(MAX_PROBES)
         return lines
+
+    def take_statements(self) -> list[int]:
+        """Return the slots of the statements that SQLite has run since the last call."""
+        slots, slot = [], MAX_PROBES
+        while (slot := self._bytes.find(b"\1", slot)) >= 0:
+            slots.append(slot)
+            self._bytes[slot] = 0
+        return slots

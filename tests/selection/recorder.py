@@ -8,11 +8,13 @@ import json
 import os
 import re
 import shutil
+import sys
 import tempfile
 import time
 from dataclasses import astuple, dataclass
 from pathlib import Path
 
+import gevent
 import pytest
 
 from tests import preloaded, tiers
@@ -74,6 +76,16 @@ class Recorder:
         config.add_cleanup(file.unlink)
         self._probes = probes.Probes(RECORDS, file)
         self._tests, self._setup, self._failed, self._in_fixture = {}, Times(), False, False
+        self._statements, self._required, self._test = {}, set(), ""
+        gevent.Greenlet.add_spawn_callback(self._note_concurrency)
+
+    def _note_concurrency(self, _):
+        """Require the current test on PostgreSQL if a test file, and not nova0 or a harness, starts the greenlet."""
+        frame = sys._getframe(1)
+        while frame.f_back and frame.f_globals.get("__name__", "").startswith("gevent"):
+            frame = frame.f_back
+        if os.path.basename(frame.f_code.co_filename).startswith("test_"):
+            self._required.add(self._test)
 
     def pytest_collection_finish(self):
         self._probes.take()
@@ -92,12 +104,16 @@ class Recorder:
 
     def pytest_runtest_logreport(self, report):
         self._failed = self._failed or report.failed
+        if not report.passed:  # Its statements are unknown, and it may run only on PostgreSQL.
+            self._required.add(report.nodeid)
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_protocol(self, item, nextitem):
         started, self._failed = self._group.times() - self._setup, False
+        self._test = item.nodeid
         result = yield
         spent = self._group.times() - self._setup - started
+        self._statements[item.nodeid] = self._probes.take_statements()
         marks = {mark.name for mark in item.iter_markers()}
         if not self._failed:  # A timeout says nothing about the cost.
             self._tests[item.nodeid] = [tiers.cost_level(marks, self._store), *astuple(spent)]
@@ -112,9 +128,11 @@ class Recorder:
             "setup": astuple(self._setup),
             "tests": self._tests,
             "lines": self._probes.take(),
+            "statements": self._statements,
+            "required": sorted(self._required),
         }
         (RECORDS / f"{self._pass}-{file.replace('/', '-')}.json").write_text(json.dumps(record))
-        self._tests, self._setup = {}, Times()
+        self._tests, self._setup, self._statements, self._required = {}, Times(), {}, set()
 
 
 @pytest.hookimpl(trylast=True)

@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from tests import tiers
-from tests.selection import changes, core, coverage_map, plan, probes, shards
+from tests.selection import changes, core, coverage_map, plan, probes, shards, sql_coverage
 from tests.selection.affected import Affected, mutant_tests
 from tests.selection.costs import Costs
 
@@ -184,3 +184,22 @@ def test_probes_mark_the_blocks_that_ran():
         del builtins._probes
     assert (names["f"](0), names["f"].__doc__, names["__doc__"]) == (2, "Doc.", "Doc.")
     assert sorted(line for line, ran in zip(lines, names["_probes"], strict=True) if ran) == [5, 7]
+
+
+def test_postgresql_gets_the_cheapest_tests_of_each_statement_and_those_that_are_required():
+    sent = {"slow": [1, 2, 3], "quick": [1, 2], "rare": [3], "concurrent": [4], "same": [4], "marked": [5], "few": [5]}
+    tests = {test: ["gate", 60 if test == "slow" else 1, 0] for test in sent}
+    record = {"store": "sqlite", "tests": tests, "statements": sent, "required": ["concurrent"]}
+    listed = sql_coverage.updated({"slow", "unrecorded", "deleted"}, [record], {*sent, "unrecorded"}, {"marked"})
+    assert listed == {"quick", "rare", "concurrent", "unrecorded"}
+
+
+def test_a_probe_tells_statements_apart_but_not_the_lengths_of_their_lists():
+    names = {"_probes": (slots := bytearray(probes.SIZE))}
+    had_probes = hasattr(builtins, "_probes")
+    exec(probes.instrumented("def execute_sql(sql): pass", "db/backends/sqlite.py", lambda _: 0), names)
+    if not had_probes:
+        del builtins._probes
+    for sql in ("SELECT a WHERE b IN (?)", "SELECT a WHERE b IN (?, ?)", "SELECT c"):
+        names["execute_sql"](sql)
+    assert slots.count(1, probes.MAX_PROBES) == 2
