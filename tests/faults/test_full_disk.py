@@ -8,6 +8,7 @@ import os
 import resource
 import subprocess
 import sys
+from contextlib import suppress
 
 import pytest
 import requests
@@ -47,12 +48,19 @@ def files_may_have(process, most):
 
 
 def fill(place):
-    with open(place / "filler", "wb", buffering=0) as file:
-        try:
+    """Fill the controller's file system. This waits for an empty journal, because emptying it later would free space."""
+    filler, journal = place / "filler", place / "ctl/store.sqlite-wal"
+
+    def stays_full():
+        filler.unlink(missing_ok=True)
+        if journal.stat().st_size:
+            return False
+        with open(filler, "wb", buffering=0) as file, suppress(OSError):
             while True:
                 file.write(bytes(4096))
-        except OSError:
-            return
+        return not journal.stat().st_size and not os.statvfs(place).f_bfree
+
+    wait_until(stays_full, "the file system is full, and the journal is empty")
 
 
 def everything(cloud):
