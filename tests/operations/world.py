@@ -24,15 +24,7 @@ from nova0.controller.api.application import make_app
 from nova0.controller.api.http.server import serve
 from nova0.controller.assembly import Controller
 from nova0.controller.compute import flavors
-from nova0.controller.compute.operations import (
-    boot,
-    create_snapshot,
-    in_place,
-    live_migrate,
-    rebuild,
-    restore_backup,
-    swap_volume,
-)
+from nova0.controller.compute.operations import boot, live_migrate, rebuild, swap_volume
 from nova0.controller.conductor import base, engine, execution
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.sql import leases
@@ -59,6 +51,7 @@ from tests.waiting import wait_until
 
 HOSTS = ("lab1", "lab2", "lab3")
 CONTROLLER = "ctl"
+# The scripted tests repeat each operation hundreds of times. The simulation runs with the production values.
 SHORTER = (
     (engine, "LOOK_S", 0.02), (execution, "UNDO_PAUSE_S", 0.01), (base, "ASK_AGAIN_S", 0.01),
     (retry.UNKNOWN_RESULT, "pause_s", 0.02), (retry.DELETION, "pause_s", 0.02), (adopt, "RETRY_S", (0.02, 0.1)),
@@ -66,9 +59,7 @@ SHORTER = (
     (live_migrate, "QUEUED_S", 0.02), (live_migrate, "PASSING_ON_S", 0.0),
     (live_migrate, "RESTART_S", 0.1), (outgoing, "WATCH_S", 0.05),
     (boot, "VOLUMES_LOOK_S", 0.02), (rebuild, "VOLUMES_LOOK_S", 0.02),
-    *((module, "VOLUME_POLL_INTERVAL_S", 0.02) for module in (create_snapshot, in_place, restore_backup)),
-    (retry.OPEN_EXPORTS, "pause_s", 0.01), (swap_volume, "LOOK_S", 0.0), (migrate, "SWAP_LOOK_S", 0.02),
-    (retry.CLOSE_EXPORTS, "pause_s", 0.01),
+    (swap_volume, "LOOK_S", 0.0), (migrate, "SWAP_LOOK_S", 0.02),
 )  # fmt: skip
 
 
