@@ -177,6 +177,7 @@ class Cloud:
         self.controller.metrics.stop()
         self.controller.publisher.stop()
         self.controller.cells.stop()
+        self.controller._shutdowns.stop()
         self.net.kill(self.bus)
 
     def close(self) -> None:
