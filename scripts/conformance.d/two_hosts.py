@@ -7,7 +7,6 @@ import json
 import os
 import secrets
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -17,6 +16,8 @@ from typing import Any
 
 from nova0.cli.cloud import clouds
 from nova0.cli.cloud.cloud import Cloud
+from tests.machine import Machine
+from tests.ports import free_port
 
 BIN = Path(sys.executable).parent
 IMAGES = ("cirros-0.6.3-x86_64-disk", "cirros")  # the first is what tests look for; neither boots
@@ -33,32 +34,6 @@ _COUNTED = {  # what a journey may not leave behind: (service, path) -> the key 
 }
 
 
-def free_port() -> str:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return str(probe.getsockname()[1])
-
-
-class Machine:
-    def __init__(self, folder: Path) -> None:
-        folder.mkdir()
-        self.state = folder / "state"
-        ours = ("NOVA0_", "OS_", "XDG_", "PYTHONDONTWRITEBYTECODE")
-        self.environment = {name: value for name, value in os.environ.items() if not name.startswith(ours)} | {
-            "HOME": str(folder), "NOVA0_STATE_PATH": str(self.state), "NOVA0_MY_IP": "127.0.0.1",
-            "NOVA0_MESH__LISTEN": "127.0.0.1", "NOVA0_MESH__MDNS": "false", "NOVA0_MESH__DOOR_PORT": free_port(),
-            "PATH": f"{BIN}:{os.environ['PATH']}", "no_proxy": "*",
-        }  # fmt: skip
-
-    def nova0(self, *words: str, check: bool = True, **how: Any) -> str:
-        done = subprocess.run(
-            ["nova0", *words], env=self.environment, capture_output=True, text=True, check=False, **how
-        )
-        if check and done.returncode:
-            sys.exit(f"conformance: nova0 {' '.join(words)}: {done.stderr}")
-        return done.stdout
-
-
 class TwoHosts:
     """`auth`: the administrator's. `images`, `network`, `public`: ids. `log` takes all that a suite prints."""
 
@@ -66,14 +41,17 @@ class TwoHosts:
 
     def __init__(self, folder: Path, log: Path | None) -> None:
         self.folder, self._log = folder, log
-        self.first, self.second = Machine(folder / "one"), Machine(folder / "two")
+        self.first, self.second = (
+            Machine(folder / name, PATH=f"{BIN}:{os.environ['PATH']}", no_proxy="*", PYTHONDONTWRITEBYTECODE="")
+            for name in ("one", "two")
+        )
         self._programs: list[subprocess.Popen[str]] = []
 
     def start(self) -> None:
-        port = free_port()
-        self.first.nova0("up", "--fake", "--daemon", "--host", "one", "--port", port)
-        token = json.loads(self.first.nova0("token", "--json"))["token"]
-        self.second.nova0("join", "-", "--fake", "--daemon", "--host", "two", input=token)
+        port = str(free_port())
+        self.first.run("up", "--fake", "--daemon", "--host", "one", "--port", port)
+        token = self.first.json("token")["token"]
+        self.second.run("join", "-", "--fake", "--daemon", "--host", "two", stdin=token)
         self.sign_in(port)
         self.images = [self._image(name) for name in IMAGES]
         self.network = self.admin.get("network", "/networks", name="private")["networks"][0]["id"]
@@ -97,7 +75,7 @@ class TwoHosts:
             if process.poll() is None:
                 os.killpg(process.pid, signal.SIGKILL)
         for machine in (self.second, self.first):
-            machine.nova0("down", check=False)
+            machine.run("down", code=None)
 
     def run(self, *words: str | Path, environment: dict[str, str] | None = None, cwd: Path | None = None) -> str:
         """What a suite's program prints, whatever its status."""

@@ -28,7 +28,7 @@ def attack(world):
     world.defer(end)
     run("one", "up", "--fake", "--daemon", "--host", "one", "--port", str(world.free_port()))
     token = run("one", "token").stdout.split()[-1]
-    run("two", "join", "-", "--fake", "--daemon", "--host", "two", said=token)
+    run("two", "join", "-", "--fake", "--daemon", "--host", "two", stdin=token)
     for name in states:
         wait_until(lambda name=name: run("one", "launch", "tiny", f"on-{name}", "--host", name, OS_CLOUD="nova0-admin")
                     .returncode == 0, f"a server on {name}", timeout_s=180)  # fmt: skip

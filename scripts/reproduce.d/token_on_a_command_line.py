@@ -47,7 +47,7 @@ def attack(world):
 
     looking = threading.Thread(target=look)
     looking.start()
-    joined = run("two", "join", "-", "--fake", "--daemon", "--host", "two", said=token)
+    joined = run("two", "join", "-", "--fake", "--daemon", "--host", "two", stdin=token)
     done.set()
     looking.join()
     states["three"], words["three"] = world.folder / "three", words["two"]

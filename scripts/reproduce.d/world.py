@@ -9,20 +9,23 @@ from __future__ import annotations
 
 from gevent import monkey
 
-monkey.patch_all()
+if __name__ == "__main__":
+    monkey.patch_all()
 
-import importlib  # noqa: E402
-import json  # noqa: E402
-import os  # noqa: E402
-import re  # noqa: E402
-import subprocess  # noqa: E402
-import sys  # noqa: E402
-from collections.abc import Callable  # noqa: E402
-from contextlib import ExitStack  # noqa: E402
-from pathlib import Path  # noqa: E402
-from typing import Any  # noqa: E402
+import importlib
+import json
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Callable
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
 
-from tests.faults.processes import Cloud, free_port  # noqa: E402
+from tests.faults.processes import Cloud
+from tests.machine import Machine
+from tests.ports import free_port
 
 
 class World:
@@ -46,20 +49,9 @@ class World:
         self.defer(cloud.stop)
         return cloud.start()
 
-    def nova0(
-        self, *words: str, state: Path | None = None, said: str = "", **more: str
-    ) -> subprocess.CompletedProcess[str]:
-        """One command of the command line, without a terminal; `said`: its standard input; `more`: environment
-        variables."""
-        environment = {**os.environ, "NOVA0_STATE_PATH": str(state or self.folder / "state"), **more}
-        return subprocess.run(
-            [sys.executable, "-m", "nova0.cli.main", *words],
-            env=environment,
-            input=said,
-            capture_output=True,
-            text=True,
-            timeout=200,
-        )
+    def nova0(self, *words: str, state: Path | None = None, **more: str) -> subprocess.CompletedProcess[str]:
+        """Run a command, whatever its exit code is. `more` has `stdin` and environment variables."""
+        return Machine(self.folder, state or self.folder / "state").run(*words, code=None, **more)
 
     def shell(self, script: str) -> str:
         """Lines as a person types them, and all that they print. It is a machine of its own (needs root): its network,
@@ -89,13 +81,18 @@ class World:
     free_port = staticmethod(free_port)
 
 
-def main(name: str, folder: str) -> int:
-    world = World(Path(folder))
+def run(name: str, folder: Path) -> tuple[bool, str]:
+    """Run an attack, and return whether nova0 has withstood it, and the answer."""
+    world = World(folder)
     try:
         case = importlib.import_module(name)
-        held, answer = world.test(case.TEST) if hasattr(case, "TEST") else case.attack(world)
+        return world.test(case.TEST) if hasattr(case, "TEST") else case.attack(world)
     finally:
         world.end()
+
+
+def main(name: str, folder: str) -> int:
+    held, answer = run(name, Path(folder))
     print(json.dumps([bool(held), " ".join(str(answer).split())]))
     return 0
 

@@ -15,7 +15,7 @@ from botocore.exceptions import ClientError
 
 from nova0.cli.cloud.cloud import Cloud
 from tests import stores
-from tests.compat.machine import Machine
+from tests.machine import Machine
 from tests.ports import free_port
 from tests.waiting import wait_until
 

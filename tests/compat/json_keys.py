@@ -24,8 +24,8 @@ from unittest import mock
 from nova0.cli import compat, main
 from tests.compat.interface import Interface
 from tests.compat.listing import REPO
-from tests.compat.machine import Machine
 from tests.iscsi import LUN, Nas
+from tests.machine import Machine
 from tests.oidc_mock import MockProvider
 from tests.ports import free_port
 from tests.slapd import Slapd

@@ -27,7 +27,7 @@ import msgspec
 
 from nova0.mesh.surface import Timeout
 from tests.compat.interface import ROLES, Interface, Properties
-from tests.compat.machine import clean_environment
+from tests.machine import clean_environment
 
 Entries = Iterator[tuple[str, Properties]]
 REPO = Path(__file__).parents[2]

@@ -11,7 +11,7 @@ import pytest
 
 from nova0.cli.main import build_parser, discover, main
 from nova0.testing import EphemeralCloud
-from tests.compat.machine import clean_environment
+from tests.machine import clean_environment
 from tests.upgrade.releases import RELEASES, V0_1_0, V0_2_0, V0_3_0, Environment
 
 HERE = Path(__file__).parent

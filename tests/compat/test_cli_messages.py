@@ -16,7 +16,7 @@ from nova0.cli.cloud import hints
 from nova0.cli.operations import following
 from nova0.drivers.findings import WARNING, Finding
 from tests.api.served import Clients
-from tests.compat.machine import Machine, fake_cloud
+from tests.machine import Machine, fake_cloud
 from tests.stock_client import clients_bin
 from tests.waiting import wait_until
 

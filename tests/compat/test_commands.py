@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from tests.compat import interface, json_keys
-from tests.compat.machine import Machine, clean_environment, fake_cloud
+from tests.machine import Machine, clean_environment, fake_cloud
 
 
 @pytest.fixture(scope="module")

@@ -15,7 +15,7 @@ import nova0.host.compute.compute_host
 import nova0.processes.node_options  # noqa: F401  (These modules declare the options.)
 from nova0 import config
 from nova0.cli.main import main
-from tests.compat.machine import clean_environment
+from tests.machine import clean_environment
 
 
 @pytest.fixture(autouse=True)

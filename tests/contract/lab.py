@@ -12,7 +12,8 @@ from tests import stores
 from tests.aws.clouds import ISOLATED, Account
 from tests.contract import declared
 from tests.contract.example import unique
-from tests.faults.lab import Machine, tracebacks
+from tests.faults.lab import tracebacks
+from tests.machine import FakeMachine
 from tests.waiting import wait_until
 
 IDENTITY = "/identity/v3"
@@ -131,7 +132,7 @@ class Lab:
 
     def machine(self, name, **options):
         path = {"PYTHONPATH": str(declared.ADDITIONS)}
-        self.machines.append(Machine(self.folder / name, **path | ISOLATED | self.options | options))
+        self.machines.append(FakeMachine(self.folder / name, **path | ISOLATED | self.options | options))
         return self.machines[-1]
 
     def start(self):

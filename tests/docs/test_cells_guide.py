@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from tests.faults.lab import Machine, drill_text
+from tests.machine import FakeMachine, drill_text
 from tests.stock_client import forked_openstack
 
 pytestmark = [pytest.mark.full, pytest.mark.once]
@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.full, pytest.mark.once]
 
 @pytest.fixture
 def clouds(tmp_path):
-    made = [Machine(tmp_path / name) for name in ("top", "east", "west")]
+    made = [FakeMachine(tmp_path / name) for name in ("top", "east", "west")]
     yield made
     for one in made:
         one.kill()

@@ -17,7 +17,7 @@ from pathlib import Path
 import requests
 
 from tests import postgresql
-from tests.faults.lab import HOW_TO, Machine, drill_text
+from tests.machine import HOW_TO, FakeMachine, drill_text
 from tests.mesh import namespaces
 from tests.mesh.namespaces import ip
 from tests.waiting import wait_until
@@ -29,7 +29,7 @@ _BLOCKS = re.findall(r"```(?:ini|yaml)\n(.*?)```", (HOW_TO / PAGE).read_text(), 
 _AS_NOBODY = ("setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups")
 
 
-class Box(Machine):
+class Box(FakeMachine):
     def __init__(self, folder, number, switch, database_dir):
         super().__init__(folder / f"lab{number}")
         self.address, self.namespace = f"192.0.2.{number}", f"{switch}-{number}"

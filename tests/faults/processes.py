@@ -5,7 +5,6 @@ Guests of a fake host outlive its process, as a hypervisor's do; what is left be
 
 from __future__ import annotations
 
-import json
 import os
 import signal
 import subprocess
@@ -19,33 +18,28 @@ from nova0.mesh.membership.joining import join, mint_token
 from nova0.mesh.settings import MeshSettings
 from nova0.mesh.trust import identity
 from tests import preloaded, stores
+from tests.machine import Machine
 from tests.ports import free_port
 from tests.waiting import wait_until
 
 
-class Process:
-    """One process of one machine."""
+class Process(Machine):
+    """A machine that runs one agent without a supervisor, so a test decides when it starts again."""
 
     def __init__(self, cloud: Cloud, host: str, process: str, **options: str) -> None:
-        self.cloud, self.host, self.process = cloud, host, process
-        self.state = cloud.folder / host
-        self.options = options
+        super().__init__(cloud.folder, cloud.folder / host)
+        self.host, self.process = host, process
+        self.options = {"NOVA0_HOST": host, "NOVA0_COMPUTE_DRIVER": "fake"} | options
         self.child: subprocess.Popen[bytes] | preloaded.Forked | None = None
+
+    def run(self, *words: str, **more: Any) -> subprocess.CompletedProcess[str]:
+        return super().run(*words, **self.options | more)
 
     def start(self, crash_at: str = "", wait: bool = True) -> None:
         """Start it; with `wait`, until it says that it is ready (or has crashed as asked)."""
         ready = self.state / "run" / f"{self.process}.json"
         ready.unlink(missing_ok=True)
-        environment = {
-            **os.environ,
-            "NOVA0_STATE_PATH": str(self.state),
-            "NOVA0_HOST": self.host,
-            "NOVA0_COMPUTE_DRIVER": "fake",
-            "NOVA0_MESH__LISTEN": "127.0.0.1",
-            "NOVA0_MESH__ADVERTISE": "127.0.0.1",
-            "NOVA0_MESH__MDNS": "false",
-            **self.options,
-        }
+        environment = {**os.environ, **self.settings, **self.options}
         environment.pop("NOVA0_CRASH_AT", None)
         if crash_at:
             environment["NOVA0_CRASH_AT"] = crash_at
@@ -201,12 +195,7 @@ class Cloud:
 
     def guests(self) -> dict[str, list[str]]:
         """host -> uuids of the guests its fake hypervisor holds, running or not."""
-        found = {}
-        for host in self.hosts:
-            path = host.state / "fake-guests.json"
-            told = json.loads(path.read_text()) if path.exists() else {}
-            found[host.host] = sorted(told.get("guests", told))
-        return found
+        return {host.host: host.guests() for host in self.hosts}
 
     def claims(self) -> list[tuple[str, str]]:
         return self._query("SELECT instance_uuid, host FROM claim")

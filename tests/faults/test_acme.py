@@ -19,10 +19,11 @@ from nova0.cli.cloud.cloud import Cloud
 from nova0.controller import tls
 from tests import pebble, stores
 from tests.aws.clouds import ISOLATED
-from tests.faults.lab import Machine, boot, tracebacks
+from tests.faults.lab import boot, tracebacks
 from tests.faults.test_controllers import LEASE, leader_among
 from tests.faults.test_standby import wait_for_loss
 from tests.faults.writers import copied_until
+from tests.machine import FakeMachine
 from tests.ports import free_port
 from tests.stock_client import clients_bin
 from tests.waiting import wait_until
@@ -50,7 +51,7 @@ def machine(tmp_path, monkeypatch):
 
     def make(name="lab1", **variables):
         # The default ranges contain the ports of `free_port`.
-        made.append(Machine(tmp_path / name, NOVA0_EXPOSED_PORT_RANGES="8000-8499", **variables))
+        made.append(FakeMachine(tmp_path / name, NOVA0_EXPOSED_PORT_RANGES="8000-8499", **variables))
         return made[-1]
 
     made, resolve = [], socket.getaddrinfo

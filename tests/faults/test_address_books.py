@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-import json
-import os
-import subprocess
-import sys
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
@@ -124,14 +120,6 @@ def addresses_of(made):
     return [one["ip_address"] for one in fixed] if fixed else [made["floating_ip_address"]]
 
 
-def nova0(cloud, *words):
-    environment = os.environ | cloud.controller.options | {"NOVA0_STATE_PATH": str(cloud.controller.state)}
-    done = subprocess.run(
-        [sys.executable, "-m", "nova0.cli.main", *words], env=environment, capture_output=True, text=True
-    )
-    return done.returncode, done.stdout
-
-
 @pytest.mark.covers("S171", "S172")
 @pytest.mark.full
 def test_a_hundred_clients_and_a_controller_that_is_killed(tmp_path):
@@ -163,18 +151,15 @@ def test_a_hundred_clients_and_a_controller_that_is_killed(tmp_path):
             answered = Counter(address for made, _ in kept for one in made for address in addresses_of(one))
             answered.update(address for address, owner in held if owner == "compute:nova" or (address, owner) in before)
             assert answered == Counter({address for address, _ in held}), "each is its client's, and once"
-            assert nova0(cloud, "manage", "network", "audit") == (0, "no leaked or duplicate addresses\n")
+            assert cloud.controller.run("manage", "network", "audit").stdout == "no leaked or duplicate addresses\n"
             list(pool.map(lambda one: one[1](), kept))
         wait_until(lambda: not cloud.unfinished(), "no operation is left", timeout_s=180)
         assert crowd.held() == before
         assert len(stores.sql(cloud.store, "SELECT id FROM fixed_address")) == len(before)
 
         stores.sql(cloud.store, "UPDATE fixed_address SET port_id = 'lost' WHERE ip_address = '10.200.0.1'")
-        code, printed = nova0(cloud, "manage", "network", "audit", "--json")
-        assert (code, json.loads(printed)[0]) == (
-            3,
-            "leaked: 10.200.0.1 is allocated to port lost, which no longer exists",
-        )
-        assert "leaked: 10.200.0.1" in nova0(cloud, "doctor", "--fake")[1]
+        leaked = cloud.controller.json("manage", "network", "audit", code=3)[0]
+        assert leaked == "leaked: 10.200.0.1 is allocated to port lost, which no longer exists"
+        assert "leaked: 10.200.0.1" in cloud.controller.run("doctor", "--fake", code=None).stdout
     finally:
         cloud.stop()

@@ -10,8 +10,9 @@ from contextlib import closing
 import pytest
 
 from tests import alert_receivers
-from tests.faults.lab import Machine, boot, tracebacks
+from tests.faults.lab import boot, tracebacks
 from tests.faults.test_controllers import Lab, leader_among
+from tests.machine import FakeMachine
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.once
@@ -42,7 +43,7 @@ def webhook(tmp_path):
 def lab(tmp_path, webhook):
     """lab1 is the controller, lab2 is the only host, and the webhook is a destination."""
     variables = alert_receivers.overriding(tmp_path, OVERRIDES)
-    first, second = machines = [Machine(tmp_path / name, **variables) for name in ("lab1", "lab2")]
+    first, second = machines = [FakeMachine(tmp_path / name, **variables) for name in ("lab1", "lab2")]
     try:
         first.run("up", "--daemon", "--no-host", "--port", first.port)
         second.join(first.run("token").stdout)
@@ -174,7 +175,7 @@ def test_the_standby_reports_a_lost_controller_and_keeps_the_destinations_when_i
 def test_an_orderly_shutdown_sends_nothing_until_the_host_has_stayed_away(webhook, tmp_path):
     patience = "BOOT_GRACE_S = RETURN_WITHIN_S = 120; exec(open(__import__('os').environ['HOME'] + '/limits').read())"
     variables = alert_receivers.overriding(tmp_path, OVERRIDES | {"nova0.controller.health.machines": patience})
-    first, second = machines = [Machine(tmp_path / name, **variables) for name in ("lab1", "lab2")]
+    first, second = machines = [FakeMachine(tmp_path / name, **variables) for name in ("lab1", "lab2")]
     (limits := first.folder / "home/limits").touch()
     try:
         first.run("up", "--daemon", "--no-host", "--port", first.port)

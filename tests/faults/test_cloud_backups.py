@@ -21,9 +21,10 @@ from nova0.cli.machine import processes
 from nova0.cli.output import Progress
 from nova0.controller.backups.runner import WORKER
 from tests import alert_receivers, ceph
-from tests.faults.lab import Machine, boot, download, tracebacks, upload
+from tests.faults.lab import boot, download, tracebacks, upload
 from tests.faults.test_controllers import Lab, leader_among
 from tests.faults.test_standby import wait_for_copy, wait_for_loss
+from tests.machine import FakeMachine
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.once
@@ -36,7 +37,7 @@ SOONER = alert_receivers.SOONER | {
 
 @pytest.fixture
 def lab(tmp_path):
-    made = Machine(tmp_path / "lab1", **alert_receivers.overriding(tmp_path, SOONER))
+    made = FakeMachine(tmp_path / "lab1", **alert_receivers.overriding(tmp_path, SOONER))
     try:
         made.run("up", "--daemon", "--port", made.port)
         yield made
@@ -145,7 +146,7 @@ def test_a_shelved_server_is_not_unprotected_because_its_image_is_saved(lab, tmp
 
 def test_a_plain_repository_is_opened_while_postgresql_is_unreachable(tmp_path):
     Repository.create(tmp_path / "nas", "00")
-    machine = Machine(tmp_path / "lab1", NOVA0_STORE=f"postgresql://nova0@/nova0?host={tmp_path}")
+    machine = FakeMachine(tmp_path / "lab1", NOVA0_STORE=f"postgresql://nova0@/nova0?host={tmp_path}")
     assert "has no backup" in machine.run("backup", "verify", str(tmp_path / "nas"), code=1).stderr
 
 
@@ -230,7 +231,7 @@ def test_a_bucket_of_the_same_cloud_is_refused(lab):
 
 @pytest.mark.root
 def test_a_full_directory_on_another_host_damages_no_earlier_backup(lab, tmp_path):
-    admin, second = lab.cloud(), Machine(tmp_path / "lab2")
+    admin, second = lab.cloud(), FakeMachine(tmp_path / "lab2")
     (disk := tmp_path / "disk").mkdir()
     # Only the processes of lab2 see the small file system.
     mount = f'mount -t tmpfs -o size=48m tmpfs {disk} && exec "$@"'
@@ -329,7 +330,7 @@ def test_every_listed_backup_restores_after_kills_of_the_controller(lab, tmp_pat
 
 @pytest.mark.full
 def test_a_restore_on_the_same_machine_and_a_promotion_keep_the_current_plan(lab, tmp_path):
-    second = Machine(tmp_path / "lab2")
+    second = FakeMachine(tmp_path / "lab2")
     try:
         plan = add(lab, tmp_path / "old", "--encrypt", "--test-every", "0")
         lab.run("backup", str(tmp_path / "tar"))

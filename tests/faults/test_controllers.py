@@ -18,7 +18,8 @@ from nova0.mesh.errors import NotAllowed
 from nova0.mesh.local_client import connect
 from tests import stores
 from tests.aws.clouds import ISOLATED
-from tests.faults.lab import Machine, boot, download, tracebacks, upload
+from tests.faults.lab import boot, download, tracebacks, upload
+from tests.machine import FakeMachine
 from tests.tiers import sample
 from tests.viewers import Viewer
 from tests.waiting import wait_until
@@ -35,7 +36,7 @@ class Lab:
         self.first = self.machine("lab1")
 
     def machine(self, name, **variables):
-        self.machines.append(Machine(self.folder / name, **{"NOVA0_STORE": self.url} | LEASE | variables))
+        self.machines.append(FakeMachine(self.folder / name, **{"NOVA0_STORE": self.url} | LEASE | variables))
         return self.machines[-1]
 
     def add_controller(self, name, *options, **variables):

@@ -3,7 +3,6 @@ and everything goes on by itself once there is room."""
 
 from __future__ import annotations
 
-import json
 import os
 import resource
 import subprocess
@@ -48,7 +47,7 @@ def files_may_have(process, most):
 
 
 def fill(place):
-    """Fill the controller's file system. This waits for an empty journal, because emptying it later would free space."""
+    """Fill the file system while the controller's journal is empty, because emptying that later would free space."""
     filler, journal = place / "filler", place / "ctl/store.sqlite-wal"
 
     def stays_full():
@@ -168,10 +167,7 @@ def test_a_full_file_system_is_507_everywhere_and_an_upload_leaves_nothing(small
 
 
 def doctor(cloud):
-    environment = {**os.environ, "NOVA0_STATE_PATH": str(cloud.folder / "ctl")}
-    command = [sys.executable, "-m", "nova0.cli.main", "doctor", "--fake", "--json"]
-    done = subprocess.run(command, env=environment, capture_output=True, text=True)
-    return {finding["subject"]: finding for finding in json.loads(done.stdout)}
+    return {one["subject"]: one for one in cloud.controller.json("doctor", "--fake", code=None)}
 
 
 @pytest.mark.full

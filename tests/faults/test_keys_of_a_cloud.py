@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
-import subprocess
-import sys
 
 import gevent
 import pytest
@@ -26,14 +23,7 @@ def cloud(tmp_path):
 
 
 def nova0(cloud, host, *words):
-    """As an administrator of that machine would."""
-    return subprocess.run(
-        [sys.executable, "-m", "nova0.cli.main", *words],
-        env={**os.environ, "NOVA0_STATE_PATH": str(cloud.folder / host), "NOVA0_HOST": host},
-        capture_output=True,
-        text=True,
-        timeout=120,
-    )
+    return next(one for one in (cloud.controller, *cloud.hosts) if one.host == host).run(*words, code=None)
 
 
 @pytest.mark.design("X1", "Y1", "J1")

@@ -3,37 +3,21 @@
 from __future__ import annotations
 
 import json
-import os
-import subprocess
-import sys
+from functools import partial
 
 import pytest
 
-from tests.faults.processes import free_port
+from tests.machine import Machine
+from tests.ports import free_port
 
 pytestmark = pytest.mark.once
 
 
 @pytest.fixture
 def nova0(tmp_path):
-    options = {
-        **os.environ,
-        "HOME": str(tmp_path),
-        "NOVA0_STATE_PATH": str(tmp_path / "state"),
-        "NOVA0_MESH__MDNS": "false",
-        "NOVA0_MESH__LISTEN": "127.0.0.1",
-        "NOVA0_MESH__ADVERTISE": "127.0.0.1",
-        "NOVA0_MESH__DOOR_PORT": str(free_port()),
-    }
-
-    def run(*words):
-        command = [sys.executable, "-m", "nova0.cli.main", *words]
-        return subprocess.run(
-            command, env=options, capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=120
-        )
-
-    yield run
-    run("down")
+    machine = Machine(tmp_path)
+    yield partial(machine.run, code=None)
+    machine.run("down", code=None)
 
 
 def test_up_refuses_a_lost_store_until_it_is_told_to_start_over(nova0, tmp_path):

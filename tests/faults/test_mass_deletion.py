@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
-import subprocess
-import sys
 
 import pytest
 
@@ -36,16 +33,7 @@ def booted(cloud):
 
 
 def nova0(cloud, *words, code=0):
-    done = subprocess.run(
-        [sys.executable, "-m", "nova0.cli.main", *words],
-        env={**os.environ, "NOVA0_STATE_PATH": str(cloud.hosts[0].state)},
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        timeout=90,
-    )
-    assert code is None or done.returncode == code, done.stderr
-    return done.stdout
+    return cloud.hosts[0].run(*words, code=code).stdout
 
 
 @pytest.mark.covers("S293")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib
 import json
 import re
 import runpy
@@ -26,7 +27,7 @@ TESTS = {  # of those that are a test of the suite already
 
 # These are accidents and not attacks. Each needs several starts of a cloud, so the gate leaves them to the full tier.
 SLOW_ACCIDENTS = """
-    blocked_loop changed_under_a_server daily_slips down_on_the_controller emptied_store full_host
+    blocked_loop changed_under_a_server daily_slips down_on_the_controller full_host
     ghosts_of_a_leaving_host isolated_lab join_after_leave renamed_machine repeated_process_ids stock_client
 """.split()  # noqa: SIM905
 SCRIPTED = [name for name in ATTACKS if name not in TESTS]
@@ -54,11 +55,17 @@ def test_a_name_that_is_none_is_refused():
 
 
 @pytest.mark.parametrize("name", sample(SCRIPTED, gate=set(SCRIPTED) - set(SLOW_ACCIDENTS)))
-def test_it_holds(name):
-    needs = SCRIPT["declared"](REPO / f"scripts/reproduce.d/{name}.py")["needs"]
-    if lacking := [need for need in needs if not SCRIPT["has"](need)]:
+def test_it_holds(name, tmp_path, monkeypatch):
+    """An attack runs in this process, unless it uses nova0's modules itself and so could change their state."""
+    path = REPO / f"scripts/reproduce.d/{name}.py"
+    if lacking := [need for need in SCRIPT["declared"](path)["needs"] if not SCRIPT["has"](need)]:
         pytest.skip(f"needs {', '.join(lacking)}")
-    held, answer = SCRIPT["run"](sys.executable, name)
+    if re.search(r"^\s*(from|import) nova0", path.read_text(), re.MULTILINE):
+        held, answer = SCRIPT["run"](sys.executable, name)
+    else:
+        monkeypatch.setenv("HOME", str(tmp_path))
+        monkeypatch.syspath_prepend(path.parent)
+        held, answer = importlib.import_module("world").run(name, tmp_path)
     assert held, answer
 
 

@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
-import subprocess
-import sys
 from contextlib import closing
 
 import pytest
@@ -38,19 +35,7 @@ def put_back(cloud, copy):
 
 
 def nova0(cloud, *words):
-    """As an operator on the controller would."""
-    return subprocess.run(
-        [sys.executable, "-m", "nova0.cli.main", *words],
-        env={
-            **os.environ,
-            **cloud.controller.options,
-            "NOVA0_STATE_PATH": str(cloud.folder / "ctl"),
-            "NOVA0_HOST": "ctl",
-        },
-        capture_output=True,
-        text=True,
-        timeout=60,
-    )
+    return cloud.controller.run(*words, code=None)
 
 
 def agents(cloud):

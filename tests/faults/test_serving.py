@@ -12,7 +12,8 @@ from contextlib import contextmanager, suppress
 import pytest
 import requests
 
-from tests.faults.processes import Cloud, free_port
+from tests.faults.processes import Cloud
+from tests.ports import free_port
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.once

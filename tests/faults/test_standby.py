@@ -10,7 +10,8 @@ import pytest
 from nova0.cli.machine import processes
 from nova0.mesh.errors import NotAllowed
 from nova0.mesh.local_client import connect
-from tests.faults.lab import Machine, boot, download, tracebacks, upload
+from tests.faults.lab import boot, download, tracebacks, upload
+from tests.machine import FakeMachine
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.once
@@ -19,7 +20,7 @@ PAGE = "standby.md"
 
 @pytest.fixture
 def lab(tmp_path):
-    machines = [Machine(tmp_path / f"lab{number}") for number in (1, 2, 3)]
+    machines = [FakeMachine(tmp_path / f"lab{number}") for number in (1, 2, 3)]
     try:
         machines[0].run("up", "--daemon", "--port", machines[0].port)
         machines[1].join(machines[0].run("token").stdout)
@@ -164,7 +165,7 @@ def test_a_standby_that_cannot_store_a_file_keeps_its_copy_and_says_so(lab):
 
 @pytest.mark.covers("S218", "S219", "S220")
 def test_use_local_runs_the_controller_and_its_host_in_one_process(tmp_path, request):
-    machine = Machine(tmp_path / "lab1", NOVA0_CONDUCTOR__USE_LOCAL="true")
+    machine = FakeMachine(tmp_path / "lab1", NOVA0_CONDUCTOR__USE_LOCAL="true")
     request.addfinalizer(machine.kill)
     machine.run("up", "--daemon", "--port", machine.port)
     assert processes.holder(machine.state, "host") == processes.holder(machine.state, "controller")

@@ -9,9 +9,10 @@ import random
 import pytest
 
 from tests.aws.clouds import ISOLATED
-from tests.faults.lab import Machine, tracebacks
+from tests.faults.lab import tracebacks
 from tests.faults.test_standby import wait_for_loss
 from tests.faults.writers import promote_under_load
+from tests.machine import FakeMachine
 
 pytestmark = pytest.mark.once
 
@@ -20,7 +21,7 @@ pytestmark = pytest.mark.once
 def pair(tmp_path, monkeypatch):
     for name, value in ISOLATED.items():
         monkeypatch.setenv(name, value)
-    first, second = machines = [Machine(tmp_path / f"lab{number}") for number in (1, 2)]
+    first, second = machines = [FakeMachine(tmp_path / f"lab{number}") for number in (1, 2)]
     try:
         first.run("up", "--daemon", "--port", first.port)
         second.join(first.run("token").stdout)

@@ -8,7 +8,8 @@ import pytest
 
 from nova0 import __version__
 from nova0.cli.machine import processes
-from tests.faults.lab import Machine, boot, tracebacks
+from tests.faults.lab import boot, tracebacks
+from tests.machine import FakeMachine
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.once, pytest.mark.full]
@@ -20,7 +21,7 @@ def machines(tmp_path_factory):
     with ExitStack() as stack:
         started = {}
         for use_local in (False, True):
-            machine = started[use_local] = Machine(tmp_path_factory.mktemp("mode") / "lab1")
+            machine = started[use_local] = FakeMachine(tmp_path_factory.mktemp("mode") / "lab1")
             stack.callback(machine.kill)
             (machine.folder / "mode.conf").write_text(f"[conductor]\nuse_local = {use_local}\n")
             machine.run("--config-file", str(machine.folder / "mode.conf"), "up", "--daemon", "--port", machine.port)

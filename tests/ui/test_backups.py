@@ -1,9 +1,6 @@
 """The plans for the whole cloud and a server's restore points, in Chromium."""
 
-import os
 import re
-import subprocess
-import sys
 
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
@@ -15,9 +12,7 @@ from tests.waiting import wait_until
 def test_an_administrator_runs_the_plan_and_gets_a_server_back(cloud, visit, tmp_path):
     server, tab = cloud.running("web"), visit()
     expect(tab.card("Backup plans")).to_contain_text("No plan protects these servers: web")
-    command = [sys.executable, "-m", "nova0.cli.main", "backup-plan", "add", "--all", "--to", tmp_path / "nas"]
-    variables = {**os.environ, **cloud.controller.options, "NOVA0_STATE_PATH": str(cloud.controller.state)}
-    subprocess.run([*command, "--test-every", "0"], env=variables | {"HOME": str(tmp_path)}, check=True)
+    cloud.controller.run("backup-plan", "add", "--all", "--to", tmp_path / "nas", "--test-every", "0")
     expect(tab.card("Backup plans")).not_to_contain_text("No plan protects")
     tab.go("backups")
     tab.click("Back up now", plan := tab.card("The whole cloud"))

@@ -3,7 +3,7 @@
 import pytest
 from playwright.sync_api import expect
 
-from tests.compat.machine import Machine
+from tests.machine import Machine
 from tests.ports import free_port
 
 pytestmark = pytest.mark.once

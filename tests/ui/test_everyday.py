@@ -13,7 +13,7 @@ from playwright.sync_api import expect
 
 from tests.aws.clouds import Account
 from tests.distribution_mirror import Quiet, lay_out, sha512sum
-from tests.faults.processes import free_port
+from tests.ports import free_port
 from tests.waiting import wait_until
 
 MIRROR_PORT = free_port()

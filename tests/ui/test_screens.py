@@ -22,8 +22,8 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.disk_images import qcow2
-from tests.faults.processes import free_port
 from tests.operations.installer import installer_iso
+from tests.ports import free_port
 from tests.timing import also_timed
 from tests.ui.browsers import ADMIN_SCREENS, SCREENS, SERVER_TABS
 from tests.waiting import wait_until

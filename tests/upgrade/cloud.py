@@ -5,18 +5,15 @@
 
 from __future__ import annotations
 
-import os
-import signal
 import subprocess
-import sys
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
 import requests
 
-from nova0.cli.machine import processes
-from tests.faults.processes import free_port
+from tests.machine import Machine
+from tests.ports import free_port
 from tests.waiting import wait_until
 
 MACHINES = ("lab1", "lab2")
@@ -84,33 +81,22 @@ class Cloud:
         self.url = f"http://127.0.0.1:{self.port}"
         self.pythons: dict[str, Path] = {}  # The interpreter of each machine that does not use that of the tests.
 
-    def nova0(self, machine: str, *words: str, given: str = "", **options: str) -> str:
-        """What the command prints. Fails where it does."""
-        done = self.run(machine, *words, given=given, **options)
-        assert done.returncode == 0, f"{machine}: nova0 {' '.join(words)}: {done.stdout}{done.stderr}"
-        return done.stdout
+    def machine(self, name: str) -> Machine:
+        door = {"DOOR_PORT": str(self.door)} if name == "lab1" else {"JOIN": f"127.0.0.1:{self.door}"}
+        mesh = {f"NOVA0_MESH__{key}": value for key, value in (door | {"ADVERTISE": "127.0.0.1"}).items()}
+        machine = Machine(self.home, self.home / name, **mesh)
+        if name in self.pythons:  # The working tree must not shadow the version that is installed there.
+            machine.python = str(self.pythons[name])
+            machine.environment.pop("PYTHONPATH", None)
+        return machine
 
-    def run(self, machine: str, *words: str, given: str = "", **options: str) -> subprocess.CompletedProcess[str]:
+    def nova0(self, machine: str, *words: str, **more: str) -> str:
+        """Run a command that must succeed, and return its output."""
+        return self.machine(machine).run(*words, **more).stdout
+
+    def run(self, machine: str, *words: str, **more: str) -> subprocess.CompletedProcess[str]:
         """Run a nova0 command on a machine and return its result, whatever its exit code is."""
-        door = f"127.0.0.1:{self.door}"
-        environment = {name: value for name, value in os.environ.items() if not name.startswith(("NOVA0_", "XDG_"))}
-        environment |= {
-            "HOME": str(self.home),
-            "NOVA0_STATE_PATH": str(self.home / machine),
-            "NOVA0_MESH__MDNS": "false",
-            "NOVA0_MESH__LISTEN": "127.0.0.1",
-            "NOVA0_MESH__ADVERTISE": "127.0.0.1",
-            **({"NOVA0_MESH__DOOR_PORT": str(self.door)} if machine == "lab1" else {"NOVA0_MESH__JOIN": door}),
-            **options,
-        }
-        python, cwd = sys.executable, None
-        if machine in self.pythons:  # The working tree must not shadow the version that is installed there.
-            python, cwd = str(self.pythons[machine]), "/"
-            environment.pop("PYTHONPATH", None)
-        command = [python, "-m", "nova0.cli.main", *words]
-        return subprocess.run(
-            command, env=environment, cwd=cwd, input=given, capture_output=True, text=True, timeout=180
-        )
+        return self.machine(machine).run(*words, code=None, **more)
 
     def up(self, **options: str) -> None:
         """Start both, and wait until both say that they are up."""
@@ -133,12 +119,8 @@ class Cloud:
                 self.nova0(machine, "down")
 
     def kill(self) -> None:
-        """End every process at once, with no word. `up` first: it would start the others again."""
         for machine in MACHINES:
-            for name in ("up", "controller", "host"):
-                pid = processes.holder(self.home / machine, name)
-                if pid:
-                    os.kill(pid, signal.SIGKILL)
+            self.machine(machine).kill()
 
     def user(self, name: str) -> Api:
         """`admin` or `demo`, with the password that the first start made."""

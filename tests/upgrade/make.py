@@ -74,7 +74,7 @@ def use(cloud: Cloud) -> dict[str, Any]:
     """Make some of everything, then begin what will not end. Returns what shall be found again."""
     cloud.up(NOVA0_FAKE__FETCH_IMAGES="true")
     token = cloud.nova0("lab1", "token").split()[-1]
-    cloud.nova0("lab2", "join", "--fake", "--daemon", "--host", "lab2", given=token, NOVA0_FAKE__FETCH_IMAGES="true")
+    cloud.nova0("lab2", "join", "--fake", "--daemon", "--host", "lab2", stdin=token, NOVA0_FAKE__FETCH_IMAGES="true")
     cloud.wait_for_hosts()
     admin, demo = cloud.user("admin"), cloud.user("demo")
     told = {"credential": identity(admin, demo), "password": PASSWORD, "image": image(admin, demo)}

@@ -57,7 +57,7 @@ class ReleasedCloud(Cloud):
         self.up(**options)
         token = self.nova0("lab1", "token").split()[-1]
         argument = token if self.release is PREVIEW else "-"
-        self.nova0("lab2", "join", argument, "--fake", "--daemon", "--host", "lab2", given=token, **options)
+        self.nova0("lab2", "join", argument, "--fake", "--daemon", "--host", "lab2", stdin=token, **options)
         self.wait_for_hosts()
 
     def upgrade(self, machine: str) -> None:

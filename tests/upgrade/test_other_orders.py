@@ -49,7 +49,7 @@ def test_a_new_host_waits_for_a_controller_of_1954956_to_be_upgraded(tmp_path: P
 
         cloud.pythons["lab3"] = cloud.pythons["lab2"]
         token = cloud.nova0("lab1", "token").split()[-1]
-        refused = cloud.run("lab3", "join", "-", "--fake", "--daemon", "--host", "lab3", given=token)
+        refused = cloud.run("lab3", "join", "-", "--fake", "--daemon", "--host", "lab3", stdin=token)
         assert refused.returncode == 1 and remedy in refused.stderr
 
         cloud.upgrade("lab1")

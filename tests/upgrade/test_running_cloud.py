@@ -142,7 +142,7 @@ def use_host(cloud: ReleasedCloud, admin: Api, host: str) -> None:
     wait_for(admin, f"/volume/v3/volumes/{volume}", {"status": "available"})
 
     assert admin("POST", f"{path}/action", {"os-getConsoleOutput": {}})["output"]
-    assert "echo me" in cloud.nova0("lab1", "console", server, given="echo me\r", OS_CLOUD="nova0-admin")
+    assert "echo me" in cloud.nova0("lab1", "console", server, stdin="echo me\r", OS_CLOUD="nova0-admin")
 
     guests = cloud.home / host / "fake-guests.json"
     assert server in guests.read_text()

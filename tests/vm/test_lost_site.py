@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 from tests import ceph
-from tests.faults.lab import drill_text
+from tests.machine import drill_text
 from tests.vm.mixed_lab import MixedLab
 
 pytestmark = [pytest.mark.root, pytest.mark.full, pytest.mark.timeout(1800)]

@@ -8,7 +8,7 @@ from itertools import count
 
 import pytest
 
-from tests.faults.lab import drill_text
+from tests.machine import drill_text
 from tests.vm.test_three_hosts import Lab
 from tests.waiting import wait_until
 

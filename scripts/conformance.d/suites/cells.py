@@ -1,11 +1,10 @@
 """Tempest's tests of servers, against a parent that has no hosts and one cell"""
 
-import json
-
 from results import listed
-from two_hosts import IMAGES, TwoHosts, free_port
+from two_hosts import IMAGES, TwoHosts
 
 from suites import tempest
+from tests.ports import free_port
 
 
 class Cloud(TwoHosts):
@@ -14,10 +13,12 @@ class Cloud(TwoHosts):
     tempest_changes = (("fixed_network_name = private\n", ""), ("min_compute_nodes = 2", "min_compute_nodes = 1"))
 
     def start(self) -> None:
-        port = free_port()
-        self.first.nova0("up", "--fake", "--no-host", "--daemon", "--host", "one", "--port", port)
-        self.second.nova0("up", "--fake", "--daemon", "--host", "two", "--port", free_port(), "--public", "127.0.0.1")
-        self.first.nova0("cell", "add", "east", input=json.loads(self.second.nova0("cell", "token", "--json"))["token"])
+        port = str(free_port())
+        self.first.run("up", "--fake", "--no-host", "--daemon", "--host", "one", "--port", port)
+        self.second.run(
+            "up", "--fake", "--daemon", "--host", "two", "--port", str(free_port()), "--public", "127.0.0.1"
+        )
+        self.first.run("cell", "add", "east", stdin=self.second.json("cell", "token")["token"])
         self.sign_in(port)
         self.images, self.public = [self._image(name) for name in IMAGES], ""
 

@@ -1,6 +1,5 @@
 """the API tests of ec2api-tempest-plugin"""
 
-import json
 import os
 
 import boto3
@@ -15,7 +14,7 @@ WAIT = {"Delay": 1}
 def steps(cloud, choice):
     programs = installs.from_pypi("ec2api", *PINS)
     _prepare_project(cloud)
-    variables = json.loads(cloud.first.nova0("aws", "env", "--json"))
+    variables = cloud.first.json("aws", "env")
     os.environ.update(variables | ISOLATED)
     url = variables["AWS_ENDPOINT_URL"]
     settings = {
@@ -44,7 +43,7 @@ def _prepare_project(cloud):
     """Raise the quotas, except the one for ports that a test exhausts, and add an encrypted volume type."""
     admin = cloud.admin
     project = admin.get("identity", "/projects", name="demo")["projects"][0]["id"]
-    cloud.first.nova0("manage", "quota", project, "instances=-1", "cores=-1", "ram=-1")
+    cloud.first.run("manage", "quota", project, "instances=-1", "cores=-1", "ram=-1")
     names = ("router", "security_group", "security_group_rule", "floatingip", "network", "subnet")
     admin.ask("PUT", "network", f"/quotas/{project}", json={"quota": dict.fromkeys(names, -1)})
     type_id = admin.post("block-storage", "/types", {"volume_type": {"name": "encrypted"}})["volume_type"]["id"]

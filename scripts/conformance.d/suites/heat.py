@@ -23,7 +23,7 @@ region = nova0
 
 def steps(cloud: TwoHosts, choice: Choice) -> Iterator[tuple[str, Outcomes]]:
     programs, password = installs.heat(), (cloud.first.state / "secrets/demo.password").read_text().strip()
-    cloud.first.nova0("addon", "enable", "heat")
+    cloud.first.run("addon", "enable", "heat")
     settings = SETTINGS.format(auth_url=cloud.auth["auth_url"], password=password)
     (cloud.folder / "tempest.conf").write_text(tempest.settings(cloud) + settings)
     yield "heat-client", unittests.journey(cloud, programs, "with_heat")

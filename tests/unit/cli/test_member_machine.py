@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
-import subprocess
-import sys
 
 import pytest
 
@@ -23,9 +20,7 @@ def cloud(tmp_path):
 
 
 def nova0(cloud, *words):
-    environment = {**os.environ, "NOVA0_STATE_PATH": str(cloud.folder / "ctl")}
-    command = [sys.executable, "-m", "nova0.cli.main", *words]
-    return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=60)
+    return cloud.controller.run(*words, code=None)
 
 
 def test_it_is_there_for_users_agents_and_answers_no_topic_of_a_host(cloud):
