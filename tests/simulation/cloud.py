@@ -73,6 +73,7 @@ class Cloud(Lab):
 
     def start(self, has_standby=True):
         super().start()
+        self.root_key = shutil.copy2(self.controller.state / "mesh/root.key", self.folder)
         self.admin.call("POST", "/nova0/v1/alert-destinations", {"alert_destination": {"url": self.webhook.url}})
         if has_standby:
             self.standby.join(self.controller.run("token").stdout)
@@ -87,6 +88,12 @@ class Cloud(Lab):
     def is_connected(self):
         members = {one["node"]: one["status"] for one in self.controller.ask("members") or ()}
         return all(members.get(f"{one.name}/host") == "up" for one in self.hosts)
+
+    def broken_links(self):
+        """Yield the pairs of hosts of which the first does not see the second."""
+        for machine in self.hosts:
+            members = {one["node"]: one["status"] for one in machine.ask("members", "host") or ()}
+            yield from ((machine.name, one.name) for one in self.hosts if members.get(f"{one.name}/host") != "up")
 
     def operations(self):
         return self.sql(f"SELECT kind, subject, step, error FROM operation WHERE state IN {UNFINISHED}")

@@ -1,4 +1,4 @@
-"""The failures that need an operator, who then follows the manual."""
+"""The failures and the maintenance that need an operator, who then follows the manual."""
 
 import re
 import time
@@ -87,6 +87,28 @@ def replace_host(cloud, rng):
         cloud.add_standby(new)
 
 
+def rotate_keys(cloud, rng):
+    """Replace the controller's signer and the key of one machine, and restart one machine. A fault may overlap."""
+    words = ("mesh", "rotate", "--root-key", str(cloud.root_key))
+    fault = rng.choice((faults.crash, faults.partition, faults.slow_link, faults.bad_network, faults.full_disk))
+    with fault(cloud, rng.choice(cloud.machines), rng) if rng.random() < 0.5 else nullcontext():
+        done = cloud.controller.run(*words, code=None)
+        KERNEL.note(done.stdout + done.stderr)
+    if done.returncode:
+        _repeat(cloud.controller, *words)
+    _repeat(rng.choice(cloud.machines), "node", "rekey")
+    with faults.power_cut(cloud, rng.choice(cloud.machines), rng):
+        gevent.sleep(1)
+
+
+def _repeat(machine, *words):
+    def succeeds():
+        KERNEL.note((done := machine.run(*words, code=None)).stdout + done.stderr)
+        return not done.returncode
+
+    wait_until(succeeds, f"{machine.name}: nova0 {' '.join(words)}", TIMEOUT_S, 5)
+
+
 def _stop_and_start(cloud, id):
     """Restart a server, or delete it if its state allows no stop."""
     if refusal(cloud.admin.call, "POST", f"/v2.1/servers/{id}/action", {"os-stop": None}):
@@ -159,4 +181,4 @@ def _delete(admin, kind, id):
     admin.call("DELETE", path + "?cascade=true" * (kind == "volume"))
 
 
-ALL = (restore, restore, promote, promote, evacuate, replace_host)
+ALL = (restore, restore, promote, promote, evacuate, replace_host, rotate_keys, rotate_keys)

@@ -43,7 +43,7 @@ class Run:
         for _ in range(ROUNDS):
             gevent.sleep(QUIET_S / ROUNDS if is_healthy else rng.uniform(1, 10))
             if not is_healthy:
-                rng.choices((self.storm, self.blackout, self.recovery), (12, 1, 4))[0]()
+                rng.choices((self.storm, self.blackout, self.recovery), (12, 1, 5))[0]()
                 self.sign_in_again()
         done.set()
         gevent.joinall(clients)
@@ -158,6 +158,7 @@ class Run:
                 found.append(f"the server {self.cloud.pet}, which nobody has touched, is {status}")
         except (*FAILURES, FileNotFoundError) as error:
             return [f"the cloud cannot be read: {error}"]
+        found += [f"{one} does not see {other}" for one, other in self.cloud.broken_links()]
         allowed = {check for fault, check in OPERATOR_CHECKS.items() if self.used[fault]}
         alerted = {one["what"] for one in self.cloud.webhook.open.values() if one["check"] in allowed}
         return found + [f"a health issue has stayed: {one}" for one in issues if one["what"] not in alerted]
