@@ -10,8 +10,8 @@ from tests.selection import costs as cost_file
 from tests.selection.core import Core
 from tests.selection.costs import STORES, Costs, split
 
-BUDGET_S = 740  # Installing and collecting take five of the 25 minutes, and a slow machine needs 1.5 times the costs.
-SLICE_S = 120  # The tests of changed files leave this much for the rotation.
+BUDGET_S = 640  # Installing and collecting take 5.5 of the 25 minutes, and a slow machine needs 1.8 times the costs.
+SLICE_S = 60  # The tests of changed files leave this much for the rotation.
 INDIRECT_DELAY = 8  # The tests of a changed helper, script or document wait this many times longer than others.
 MAX_PART_S = 45  # A file that costs more is selected in parts, so that each part fits into a slice.
 
