@@ -13,9 +13,11 @@ from gevent.pywsgi import WSGIServer
 
 from nova0.controller.db.backends import factory
 from nova0.controller.db.operation_tables import UNFINISHED
+from nova0.controller.replication import standby
 from nova0.host.compute.compute_host import ComputeHost
 from nova0.host.virt.fake import FakeDriver
 from nova0.objects.states import PowerState
+from nova0.replica import store_copy
 from tests.contract.lab import Lab
 from tests.simulation.system import loop
 from tests.simulation.system.files import HYPERVISOR_FILE
@@ -66,6 +68,7 @@ class Cloud(Lab):
         self.request_begins = Event()  # A workload sets it.
         self._watch_agents()
         self._watch_guests()
+        self._watch_copies()
 
     @property
     def hosts(self):
@@ -216,3 +219,22 @@ class Cloud(Lab):
                             KERNEL.fail(f"{used} is in use twice: by {other} and by {machine.name, uuid}")
 
         FakeDriver._save = checked
+
+    def _watch_copies(self):
+        """Check each copy that a standby accepts for the files that it lists, because any copy may be promoted."""
+        take_snapshot, write, listed = standby._take_snapshot, store_copy.Files.write, {}
+
+        def noted(source, target):
+            mark, names = take_snapshot(source, target)
+            listed.clear()
+            listed[mark] = {name for name in names if (source.parent / name).exists()}
+            return mark, names
+
+        def checked(files, record):
+            is_new = (before := files.read()) and before.file != record.file
+            write(files, record)
+            names = listed.get(record.mark, ()) if is_new else ()
+            if missing := sorted(name for name in names if not (files.root / name).exists()):
+                KERNEL.fail(f"the standby has accepted a copy without {missing}")
+
+        standby._take_snapshot, store_copy.Files.write = noted, checked

@@ -181,4 +181,4 @@ def _delete(admin, kind, id):
     admin.call("DELETE", path + "?cascade=true" * (kind == "volume"))
 
 
-ALL = (restore, restore, promote, promote, evacuate, replace_host, rotate_keys, rotate_keys)
+ALL = (restore, restore, promote, promote, promote, evacuate, replace_host, rotate_keys)

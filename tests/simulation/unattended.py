@@ -21,6 +21,7 @@ RECOVERY_S = 1200  # The cloud must be in the desired state this long after the 
 ALERT_S = 300  # A failure that lasts this long must have caused an alert.
 QUIET_S = 90  # A healthy cloud is watched for this long, which is twice the longest delay of an alert.
 FAULT_DURATIONS_S = (0.1, 1, 3, 10, 30, 60)
+WEIGHTS = ((12, 1, 5), (1, 0, 6))  # A seed uses one of these ratios of storms, blackouts and recoveries.
 MAX_DRIFT = 0.001
 # After these faults, an issue may stay until an operator does what it says.
 OPERATOR_CHECKS = {"wrong_clock": "retention"}
@@ -39,11 +40,12 @@ class Run:
         self.workload = self.kind(cloud, rng)
         cloud.pet = self.create_pet()
         is_healthy, done = rng.random() < 0.05, Event()
+        weights = rng.choice(WEIGHTS)
         clients = [gevent.spawn(self.work, done) for _ in range(CLIENTS)]
         for _ in range(ROUNDS):
             gevent.sleep(QUIET_S / ROUNDS if is_healthy else rng.uniform(1, 10))
             if not is_healthy:
-                rng.choices((self.storm, self.blackout, self.recovery), (12, 1, 5))[0]()
+                rng.choices((self.storm, self.blackout, self.recovery), weights)[0]()
                 self.sign_in_again()
         done.set()
         gevent.joinall(clients)
