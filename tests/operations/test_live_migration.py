@@ -7,6 +7,7 @@ from contextlib import contextmanager
 import pytest
 from msgspec.structs import replace
 
+from nova0.controller.compute import start_permission
 from nova0.controller.compute.hosts import departure
 from nova0.controller.compute.operations import live_migrate
 from nova0.controller.hosts import deferred_calls
@@ -308,6 +309,17 @@ def test_the_two_hosts_finish_it_without_the_controller(world, server):
         by_person.start(world.machines["lab1"].guests, server)
     world.heal()
     assert world.rested(server)[HOST] == "lab2"
+
+
+def test_a_rebooted_source_does_not_resume_a_guest_that_has_left_even_if_the_database_has_lost_the_move(
+    world, server, monkeypatch
+):
+    monkeypatch.setattr(start_permission, "grant", lambda *_: start_permission.LEASE_MS)
+    with world.held("end_outgoing") as reached:
+        world.act(server, "os-migrateLive", TO_LAB2)
+        reached()
+        adopt.adopt(world.machines["lab1"].guests, resume=True)
+        assert power(world, server) == (OFF, RUNS)
 
 
 def test_where_the_sources_word_is_lost_the_controller_carries_it(world, server):

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import logging
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 
 import gevent
@@ -218,8 +218,13 @@ def _transfer(guests: Guests, record: Record, outgoing: Outgoing, target: Target
                 error,
             )
             return
-        for port in record.instance.ports if arrived else ():
-            guests.networks.redirect(port, target.tunnel_address)
+        if arrived:
+            for port in record.instance.ports:
+                guests.networks.redirect(port, target.tunnel_address)
+            # A database that has lost this migration would permit a start after a reboot.
+            record.run = record.by_person = False
+            with suppress(DriverError):  # The disk is full.
+                guests.records.keep(record)
 
     with ExitStack() as opened, file_errors(guests, uuid):
         streams: dict[str, Stream] = {}
