@@ -92,6 +92,15 @@ def test_a_backup_at_night_a_drain_by_day_and_a_restore(world):
     checker.settle(world)
 
 
+def test_a_host_that_a_server_has_left_is_not_reported_for_a_copy(world):
+    server, restore = world.boot(host="lab2"), snapshot(world)
+    world.do(server, "os-migrateLive", LIVE | {"host": "lab1"})
+    restore()
+    assert outcomes(accept(world)) == {server: ("moved", True)}
+    world.store.write(lambda: outdated_servers.mark(server))  # A report does this after another restore.
+    assert missing.issues(world.services) == []
+
+
 def test_a_floating_ip_is_associated_again_with_the_port_of_a_moved_server(world):
     server = world.boot(host="lab2")
     address, port = floating_ip(world, server)
@@ -112,6 +121,7 @@ def test_a_floating_ip_is_associated_again_with_the_port_of_a_moved_server(world
         ("", "migrate confirm"),
         ("", "resize confirm"),
         ("migrate", "revert"),
+        ("migrate", "confirm"),
         ("", "attach"),
         ("attach", "detach"),
         ("", "rescue"),

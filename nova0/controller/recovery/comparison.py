@@ -46,6 +46,7 @@ def compare(context: OperationContext, *, apply: bool, adopt: bool, choose: Coll
                     finding.difference.error = error.message
             if finding.difference.kind == "server" and finding.difference.state != "new":
                 store.write(partial(_keep_other_copies, inventory, finding.difference.id))
+        store.write(partial(_forget_absent_copies, inventory))
         shown = [one.difference for one in findings]
         is_complete = not inventory.failed and all(one.state not in ("busy", "unreachable") for one in shown)
         store.write(partial(missing.record, shown, is_complete=is_complete))
@@ -107,3 +108,9 @@ def _keep_other_copies(inventory: Inventory, uuid: str) -> None:
     for host in inventory.servers.get(uuid, {}):
         if row is not None and host != row.host:
             kept_copies.keep(uuid, host)
+
+
+def _forget_absent_copies(inventory: Inventory) -> None:
+    for uuid, host in kept_copies.listed():
+        if host in inventory.answered and host not in inventory.servers.get(uuid, {}):
+            kept_copies.forget(uuid, host)

@@ -42,11 +42,10 @@ def of_server(inventory: Inventory, uuid: str, choose: Collection[str]) -> Findi
         deleted = row or PastInstanceRow.one("uuid", uuid)
         newer = {at: one for at, one in copies.items() if not deleted or one.guest.generation > deleted.generation}
         return _new_server(inventory, uuid, newer) if newer else None
+    source = migration.source_compute if (migration := instances.unconfirmed_migration(uuid)) else ""
+    is_confirmed = source in inventory.answered and source not in copies
     if all(_replacements(one.guest.generation) <= _replacements(row.generation) for one in copies.values()):
-        migration = instances.unconfirmed_migration(uuid)
-        expected = {debt.host for debt in deferred_calls.of_server(uuid)} | {
-            migration.source_compute if migration else ""
-        }
+        expected = {debt.host for debt in deferred_calls.of_server(uuid)} | {source}
         copies = {at: one for at, one in copies.items() if at == row.host or at not in expected}
     names = {at: f"{uuid}@{at}" for at in sorted(copies)}
 
@@ -68,6 +67,8 @@ def of_server(inventory: Inventory, uuid: str, choose: Collection[str]) -> Findi
     if list(copies) == [row.host]:
         if _is_taken_spare(row, copies[newest]):
             return finding("changed", "is no longer a spare", newest)
+        if is_confirmed and lead == 0:
+            return finding("changed", f"can no longer return to {source}, so its move is confirmed", newest)
         is_newer = copies[newest].guest.generation > row.generation
         is_current = is_newer or (lead >= 0 and (newest in inventory.ahead or outdated_servers.is_marked(uuid)))
         changes = _changes(row, copies[newest]) if is_current else []

@@ -18,3 +18,8 @@ def is_kept(uuid: str, host: str) -> bool:
 def forget(uuid: str, host: str) -> None:
     """End the protection of a guest."""
     KeptCopyRow.delete().where(KeptCopyRow.instance_uuid == uuid, KeptCopyRow.host == host).execute()
+
+
+def listed() -> list[tuple[str, str]]:
+    """Return the server ID and the host of each protected guest."""
+    return [(row.instance_uuid, row.host) for row in KeptCopyRow.select()]
