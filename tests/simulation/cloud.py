@@ -204,6 +204,12 @@ class Cloud(Lab):
 
         ComputeHost.open = opened
 
+    def _is_closed(self, volume, machine):
+        """Return whether a volume has no export for a machine. An unreachable guest keeps such a dead disk at first."""
+        pools = [self.agents[one.name].volumes.drivers["fake"] for one in self.hosts if one.name in self.agents]
+        copies = [pool.volumes[volume] for pool in pools if volume in pool.volumes]
+        return bool(copies) and all(export.host != machine.name for one in copies for export in one.exports)
+
     def _watch_guests(self):
         """Check after each change of any guest that no server runs twice, and that no volume is used twice."""
         save = FakeDriver._save
@@ -214,7 +220,8 @@ class Cloud(Lab):
             for machine in self.hosts:
                 for uuid, guest in self.guests(machine).items():
                     is_running = guest["power"] in ON and guest["migration"] != "held"
-                    for used in {uuid, *guest["volumes"].values()} if is_running else ():
+                    volumes = (one for one in guest["volumes"].values() if not self._is_closed(one, machine))
+                    for used in {uuid, *volumes} if is_running else ():
                         if (other := users.setdefault(used, (machine.name, uuid))) != (machine.name, uuid):
                             KERNEL.fail(f"{used} is in use twice: by {other} and by {machine.name, uuid}")
 
