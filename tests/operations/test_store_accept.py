@@ -5,12 +5,13 @@ import pytest
 
 from nova0.controller.compute.hosts import outdated_servers
 from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.recovery import inventory, missing
 from nova0.host.operations import adopt
 from nova0.host.volumes.fake import FakeVolumeDriver
 from nova0.mesh.errors import BadArguments
 from tests.operations import checker
-from tests.operations.cases import CASES, LIVE
+from tests.operations.cases import CASES, LIVE, ready_for
 from tests.operations.client import HOST
 from tests.operations.recovery import accept, client, differences, set_doubt, snapshot
 from tests.operations.test_boot_from_volume import backed
@@ -18,7 +19,7 @@ from tests.operations.test_server_snapshots import done
 from tests.operations.test_server_volumes import attach
 from tests.operations.test_volume_migration import act, migrated, one_place
 from tests.operations.test_warm_pool import INSTANT, add_spare
-from tests.operations.world import HOSTS, World
+from tests.operations.world import CONTROLLER, HOSTS, World
 
 
 @pytest.fixture
@@ -99,6 +100,26 @@ def test_a_host_that_a_server_has_left_is_not_reported_for_a_copy(world):
     assert outcomes(accept(world)) == {server: ("moved", True)}
     world.store.write(lambda: outdated_servers.mark(server))  # A report does this after another restore.
     assert missing.issues(world.services) == []
+
+
+@pytest.mark.parametrize(
+    ("name", "moment", "call"),
+    [("swap-volume", "before", "pivot_volume"), ("attach-volume", "within", "host.volumes.connected")],
+)
+def test_a_host_ends_a_change_of_volumes_that_the_database_has_lost(world, name, moment, call):
+    server = ready_for(world, CASES[name])
+    restore = snapshot(world)
+    with world.held(call, moment) as reached:
+        CASES[name].ask(world, server)
+        reached()
+        world.kill(CONTROLLER)
+        world.crash(world.sql("SELECT host FROM instance")[0][0], returns=True)
+    world.stop_watching()
+    world.store.write(lambda: OperationRow.delete().execute())
+    restore()
+    world.heal()
+    accept(world)
+    assert_consistent(world)
 
 
 def test_a_floating_ip_is_associated_again_with_the_port_of_a_moved_server(world):

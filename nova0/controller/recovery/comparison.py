@@ -52,9 +52,11 @@ def compare(context: OperationContext, *, apply: bool, adopt: bool, choose: Coll
         store.write(partial(missing.record, shown, is_complete=is_complete))
         updated = {one.difference.id for one in findings if one.difference.applied}
         pending = {one.id for one in shown} - updated
-        store.write(partial(outdated_servers.forget, set(inventory.servers) - pending))
         for volume_id in list(inventory.volumes):
             store.write(partial(volume_rows.follow_exports, inventory, volume_id, updated))
+        for uuid in sorted(set(inventory.servers) - pending):
+            store.write(partial(volume_rows.end_lost_change, inventory, uuid, updated, pending))
+        store.write(partial(outdated_servers.forget, set(inventory.servers) - pending))
         if updated:
             adoption.update(context.state_dir, {}, removed=updated)
             context.networks_changed(store.read(lambda: [row.id for row in NetworkRow.select(NetworkRow.id)]))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from nova0.controller.compute.hosts import outdated_servers
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.identity_tables import ProjectRow
@@ -23,6 +24,7 @@ from nova0.controller.volume.type_tables import VolumeTypeRow
 from nova0.objects.backup import SavedServer, SavedVolume
 from nova0.objects.backup_copy import TEST_PROJECT
 from nova0.objects.recovery import VolumeCopy
+from nova0.objects.states import VmState
 from nova0.objects.volume import AttachedVolume
 
 
@@ -182,4 +184,31 @@ def follow_exports(inventory: Inventory, volume_id: str, updated: Collection[str
             if is_free and (export.host, export.read_only) == (host, attachment.read_only):
                 table.create(name=export.name, volume_id=volume_id, attachment_id=attachment.id, host=host)
     deferred_calls.discard(volume_id)
-    VolumeRow.change({"id": volume_id}, generation=max(row.generation, copy.volume.generation))
+    is_abandoned = bool(copy.exports) and not attached and not _may_be_used(inventory, volume_id)  # A swap was lost.
+    VolumeRow.change({"id": volume_id}, generation=max(row.generation, copy.volume.generation) + is_abandoned)
+    if is_abandoned:
+        deferred_calls.enqueue_exports(volume_id)
+
+
+def _may_be_used(inventory: Inventory, volume_id: str) -> bool:
+    """Return False if all hosts have answered, and no guest has the volume, whether the database knows it or not."""
+    instances = [copy.instance for copies in inventory.servers.values() for copy in copies.values()]
+    return bool(inventory.failed) or any(
+        instance is None or any(one.volume_id == volume_id for one in instance.volumes) for instance in instances
+    )
+
+
+def end_lost_change(inventory: Inventory, uuid: str, updated: Collection[str], pending: Collection[str]) -> None:
+    """Have a host apply a server's volumes again, because a lost attach, detach or swap may have ended halfway.
+
+    The subjects in `updated` were just rewritten, and those in `pending` still differ from their hosts.
+    """
+    row = InstanceRow.one("uuid", uuid)
+    if row is None or row.vm_state not in (VmState.ACTIVE, VmState.PAUSED, VmState.STOPPED) or inventory.is_busy(uuid):
+        return
+    copy, volumes = inventory.servers[uuid].get(row.host or ""), {one.volume_id for one in attachments.of_server(uuid)}
+    if copy is None or not volumes or not volumes <= inventory.volumes.keys() or not volumes.isdisjoint(pending):
+        return
+    if uuid in updated or outdated_servers.is_marked(uuid) or copy.guest.generation > row.generation:
+        InstanceRow.change({"uuid": uuid}, generation=(generation := max(row.generation, copy.guest.generation) + 1))
+        deferred_calls.enqueue(row.host or "").change_volumes(uuid, generation)
