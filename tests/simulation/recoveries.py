@@ -158,7 +158,10 @@ def accept(cloud, gives_up=False):
                 cloud.given_up |= {one["id"]} if gives_up else set()
                 KERNEL.note(f"deletes {one['id']}: {refusal(_delete, cloud.admin, one['kind'], one['id'])}")
             if owner := re.search(r"belongs to (\S+) in the database", one["error"]):
+                cloud.given_up.add(owner[1])
                 refusal(_delete, cloud.admin, "server", owner[1])
+                for kind in ("load balancers", "ports"):
+                    refusal(example(kind).delete, cloud.admin, owner[1])
             if one["detail"].endswith("the database uses none"):
                 cloud.controller.run("store", "accept", "--choose", KERNEL.rng.choice(one["copies"]), code=None)
             for copy in one["copies"] if one["state"] == "conflict" else ():  # It refuses the copy that is in use.

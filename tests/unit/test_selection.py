@@ -30,7 +30,7 @@ def test_a_plan_has_the_core_and_stays_within_its_budget():
 
 def test_the_slices_together_run_every_test_even_if_the_changes_use_up_the_budget():
     changed = {"nova0/a.py": (0, FILES[2:20])}
-    ran = set().union(*(selected(changed, rotation)[1] for rotation in range(40)))
+    ran = set().union(*(selected(changed, rotation)[1] for rotation in range(len(MARKS) * 2)))
     assert ran == {(store, test) for store in ("sqlite", "postgresql") for test in MARKS}
 
 
