@@ -175,6 +175,17 @@ def test_a_bad_image_weighs_against_no_host(world):
     assert not any(view.failed_builds for view in world.machines[CONTROLLER].scheduler.views())
 
 
+def test_a_revert_stops_the_guest_of_a_fenced_host_that_has_returned(world):
+    server = world.boot(host="lab1")
+    world.do(server, "migrate", {"host": "lab2"})
+    world.fence("lab2")
+    with world.held("start") as reached:
+        world.act(server, "revertResize")
+        reached()
+        assert world.guests("lab2").get(server, {}).get("power") != 1
+    assert world.rested(server)[HOST] == "lab1"
+
+
 def test_with_its_target_silent_a_move_is_not_confirmed_and_reverted_only_after_a_fence(world):
     server = world.boot(host="lab1")
     world.do(server, "migrate", {"host": "lab2"})

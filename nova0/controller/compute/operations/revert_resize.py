@@ -57,12 +57,13 @@ class RevertResize(Move[MoveState]):
 
     def check(self) -> Done:
         """The old host answers, before anything is stopped. The new one need not if it never was permitted to start the
-        server (none is since `begin`), or was fenced."""
+        server (none is since `begin`), or was fenced and has not returned."""
         self.compute(self.target).inspect(self.uuid)
         host = self.placed()[1]
+        is_alive = host in self.context.liveness.alive()  # A fenced host that has returned resumes its guests.
 
         def may_run() -> bool:
-            return start_permission.held(self.uuid, host) and not HostRow.known("host", host).forced_down
+            return start_permission.held(self.uuid, host) and (is_alive or not HostRow.known("host", host).forced_down)
 
         return Done(next="power_off" if host == self.target or self.context.store.read(may_run) else "define")
 
