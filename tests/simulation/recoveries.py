@@ -94,7 +94,7 @@ def rotate_keys(cloud, rng):
     with fault(cloud, rng.choice(cloud.machines), rng) if rng.random() < 0.5 else nullcontext():
         done = cloud.controller.run(*words, code=None)
         KERNEL.note(done.stdout + done.stderr)
-    if done.returncode:
+    if done.returncode or "stays valid" in done.stdout:
         _repeat(cloud.controller, *words)
     _repeat(rng.choice(cloud.machines), "node", "rekey")
     with faults.power_cut(cloud, rng.choice(cloud.machines), rng):
@@ -104,7 +104,7 @@ def rotate_keys(cloud, rng):
 def _repeat(machine, *words):
     def succeeds():
         KERNEL.note((done := machine.run(*words, code=None)).stdout + done.stderr)
-        return not done.returncode
+        return not done.returncode and "stays valid" not in done.stdout
 
     wait_until(succeeds, f"{machine.name}: nova0 {' '.join(words)}", TIMEOUT_S, 5)
 
