@@ -104,7 +104,11 @@ def test_a_host_that_a_server_has_left_is_not_reported_for_a_copy(world):
 
 @pytest.mark.parametrize(
     ("name", "moment", "call"),
-    [("swap-volume", "before", "pivot_volume"), ("attach-volume", "within", "host.volumes.connected")],
+    [
+        ("swap-volume", "before", "pivot_volume"),
+        ("attach-volume", "within", "host.volumes.connected"),
+        ("detach-volume", "after", "change_volumes"),
+    ],
 )
 def test_a_host_ends_a_change_of_volumes_that_the_database_has_lost(world, name, moment, call):
     server = ready_for(world, CASES[name])
@@ -259,6 +263,23 @@ def test_conflicting_copies_are_kept_until_the_administrator_discards_one(world,
     with pytest.raises(BadArguments, match="not an unused"):
         client(world).ask("recovery.discard", copy=f"{server}@lab2")
     client(world).ask("recovery.discard", copy=f"{server}@lab1")
+    assert_consistent(world)
+
+
+def test_the_export_for_a_discarded_copy_is_closed(world):
+    server, volume = world.boot(host="lab1"), world.new_volume()
+    attach(world, server, volume)
+    restore = snapshot(world)
+    with world.held("prepare_incoming", "after") as reached:
+        world.act(server, "os-migrateLive", LIVE | {"host": "lab2"})
+        reached()
+        world.kill(CONTROLLER)
+    world.stop_watching()
+    world.store.write(lambda: OperationRow.delete().execute())
+    restore()
+    world.heal()
+    assert accept(world)[server].state == "conflict" and (volume, "lab2") in world.exports()
+    client(world).ask("recovery.discard", copy=f"{server}@lab2")
     assert_consistent(world)
 
 

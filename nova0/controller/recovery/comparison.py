@@ -13,7 +13,7 @@ from nova0.controller.errors import ApiError
 from nova0.controller.recovery import adoption, differences, lost_snapshots, missing, server_snapshot_rows, volume_rows
 from nova0.controller.recovery.differences import Finding
 from nova0.controller.recovery.inventory import Inventory
-from nova0.controller.volume.tables import VolumeRow
+from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
 from nova0.mesh.errors import BadArguments
 from nova0.objects.recovery import Difference
 from nova0.rpcapi.compute import ComputeAPI
@@ -54,7 +54,7 @@ def compare(context: OperationContext, *, apply: bool, adopt: bool, choose: Coll
         pending = {one.id for one in shown} - updated
         for volume_id in list(inventory.volumes):
             store.write(partial(volume_rows.follow_exports, inventory, volume_id, updated))
-        for uuid in sorted(set(inventory.servers) - pending):
+        for uuid in sorted((store.read(_servers_with_volumes) & inventory.servers.keys()) - pending):
             store.write(partial(volume_rows.end_lost_change, inventory, uuid, updated, pending))
         store.write(partial(outdated_servers.forget, set(inventory.servers) - pending))
         if updated:
@@ -74,9 +74,11 @@ def discard(context: OperationContext, name: str) -> None:
     if found is None:
         raise BadArguments(f"{name} is not an unused conflicting copy: `nova0 store accept --dry-run` lists them")
     if found.kind == "server":
-        generation = inventory.servers[id][host].guest.generation
-        context.bus.stub(ComputeAPI, host).delete(id, generation)
+        discarded = inventory.servers[id].pop(host)
+        context.bus.stub(ComputeAPI, host).delete(id, discarded.guest.generation)
         context.store.write(partial(kept_copies.forget, id, host))
+        for one in discarded.instance.volumes if discarded.instance else ():
+            context.store.write(partial(volume_rows.follow_exports, inventory, one.volume_id, {one.volume_id}))
     else:
         volume = next(copy.volume for at, copy in inventory.volumes[found.id] if (copy.volume.id, at) == (id, host))
         context.bus.stub(VolumeAPI, host).delete(volume)
@@ -103,6 +105,10 @@ def _update(inventory: Inventory, finding: Finding) -> list[str]:
     if inventory.is_busy(finding.difference.id):
         raise ApiError(409, "An operation has started in the meantime. Run the command again.")
     return finding.update()
+
+
+def _servers_with_volumes() -> set[str]:
+    return {str(row.server_id) for row in VolumeAttachmentRow.where("server_id IS NOT NULL", names=("server_id",))}
 
 
 def _keep_other_copies(inventory: Inventory, uuid: str) -> None:

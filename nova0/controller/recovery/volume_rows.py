@@ -184,15 +184,16 @@ def follow_exports(inventory: Inventory, volume_id: str, updated: Collection[str
             if is_free and (export.host, export.read_only) == (host, attachment.read_only):
                 table.create(name=export.name, volume_id=volume_id, attachment_id=attachment.id, host=host)
     deferred_calls.discard(volume_id)
-    is_abandoned = bool(copy.exports) and not attached and not _may_be_used(inventory, volume_id)  # A swap was lost.
+    unlisted = {one.host for one in copy.exports if not table.one("name", one.name)}  # A swap or a move was lost.
+    is_abandoned = bool(unlisted) and not _may_be_used(inventory, volume_id, unlisted)
     VolumeRow.change({"id": volume_id}, generation=max(row.generation, copy.volume.generation) + is_abandoned)
     if is_abandoned:
         deferred_calls.enqueue_exports(volume_id)
 
 
-def _may_be_used(inventory: Inventory, volume_id: str) -> bool:
-    """Return False if all hosts have answered, and no guest has the volume, whether the database knows it or not."""
-    instances = [copy.instance for copies in inventory.servers.values() for copy in copies.values()]
+def _may_be_used(inventory: Inventory, volume_id: str, hosts: set[str]) -> bool:
+    """Return False if all hosts have answered, and no known or unknown guest on `hosts` has the volume."""
+    instances = [copies[host].instance for copies in inventory.servers.values() for host in hosts & copies.keys()]
     return bool(inventory.failed) or any(
         instance is None or any(one.volume_id == volume_id for one in instance.volumes) for instance in instances
     )
