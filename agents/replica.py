@@ -127,6 +127,8 @@ class ReplicaAgent(_DataFiles, BackupFiles, ReplicaAPI):
                 )
             if not offload(self._files.finish, record, size, digest):
                 raise BadArguments("the assembled copy does not match its digest")
+            if keys != record.keys:  # A promotion reads from the disk whether the signer among these keys is trusted.
+                self._node.identity.save_trust()
             changes = {"store_id": store_id, "mark": mark, "min_mark": mark, "taken": taken, "keys": keys}
             self._files.write(replace(record, file=1 - record.file, **changes))
 

@@ -21,12 +21,17 @@ _HAS_TABLE = "SELECT 1 FROM sqlite_master WHERE name = 'alert_destination'"
 _DESTINATIONS = "SELECT id, name, sealed_url, muted_until FROM alert_destination WHERE heartbeat_s = 0"
 
 
+def saved_state(files: Files) -> State:
+    """Return the standby's alerts, or none if their file is absent or damaged."""
+    with suppress(FileNotFoundError, msgspec.DecodeError):
+        return msgspec.json.decode(files.alerts.read_bytes(), type=State)
+    return State()
+
+
 class ControllerWatch:
     def __init__(self, host: str, files: Files) -> None:
-        self._host, self._files, state = host, files, State()
-        with suppress(FileNotFoundError, msgspec.DecodeError):
-            state = msgspec.json.decode(files.alerts.read_bytes(), type=State)
-        self.alerter = Alerter(host, state, self._save)
+        self._host, self._files = host, files
+        self.alerter = Alerter(host, saved_state(files), self._save)
 
     def update(self, record: Record, status: Status) -> None:
         """Take the controller's status. One that was shut down, or was never seen, gets time to start."""

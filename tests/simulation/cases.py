@@ -113,6 +113,49 @@ def promotion_during_a_boot():
     assert cloud.status_of(id) == "ACTIVE" and [list(cloud.guests(one)) for one in cloud.hosts] == [[id], []]
 
 
+def promotion_after_an_alert():
+    """The standby's alert about its controller got no closing message after a promotion."""
+    cloud = _started()
+    cloud.power_off(cloud.controller)
+    wait_until(lambda: cloud.webhook.has("unreachable from its standby"), "the alert", unattended.ALERT_S, 1)
+    cloud.standby.run("standby", "promote", "--yes")
+    wait_until(lambda: not cloud.webhook.has("unreachable from its standby"), "its end", unattended.RECOVERY_S, 5)
+
+
+def promotion_after_a_missed_rotation():
+    """A standby whose disk was full during a rotation got the new signer's key, but could not use it."""
+    cloud = _started()
+    with faults.full_disk(cloud, cloud.standby, None):
+        assert "stays valid" in cloud.controller.run("mesh", "rotate", "--root-key", cloud.root_key, code=None).stdout
+    cloud.wait_for_copy()
+    cloud.power_off(cloud.controller)
+    cloud.wait_for_loss()
+    cloud.standby.run("standby", "promote", "--yes")
+    cloud.controller = cloud.standby
+    wait_until(cloud.is_connected)
+
+
+def new_server_before_an_adoption():
+    """A server that was created after a restore took the internal ID of a newer guest, which nobody could adopt."""
+    cloud = _started()
+    body = {"name": "new", "imageRef": cloud.admin.need("images"), "flavorRef": "42", "networks": "none"}
+
+    def boot():
+        id = cloud.admin.call("POST", "/v2.1/servers", {"server": body})["server"]["id"]
+        wait_until(lambda: cloud.status_of(id) == "ACTIVE")
+        return id
+
+    cloud.controller.run("backup", place := str(cloud.folder / "backup.tar"))
+    servers = []
+    for _ in range(2):
+        servers.append(boot())
+        cloud.controller.run("restore", place, "--yes")
+        wait_until(cloud.is_connected)
+    servers.append(boot())
+    recoveries.accept(cloud)
+    assert [cloud.status_of(id) for id in servers] == ["ACTIVE"] * 3
+
+
 def eviction_during_a_report():
     """A host logged a traceback if the controller was evicted while a periodic report waited for its answer."""
     cloud, host_of_caller = _started(), ConductorAgent._host

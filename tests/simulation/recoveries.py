@@ -94,7 +94,7 @@ def rotate_keys(cloud, rng):
     with fault(cloud, rng.choice(cloud.machines), rng) if rng.random() < 0.5 else nullcontext():
         done = cloud.controller.run(*words, code=None)
         KERNEL.note(done.stdout + done.stderr)
-    if done.returncode or "stays valid" in done.stdout:
+    if done.returncode or ("stays valid" in done.stdout and rng.random() < 0.5):
         _repeat(cloud.controller, *words)
     _repeat(rng.choice(cloud.machines), "node", "rekey")
     with faults.power_cut(cloud, rng.choice(cloud.machines), rng):

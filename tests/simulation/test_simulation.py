@@ -12,6 +12,9 @@ REGRESSIONS = (
     "promotion_of_a_replaced_controller",
     "abandoned_copy_of_a_disk",
     "promotion_during_a_boot",
+    "promotion_after_an_alert",
+    "promotion_after_a_missed_rotation",
+    "new_server_before_an_adoption",
     "eviction_during_a_report",
     "suspension",
 )

@@ -18,14 +18,15 @@ from nova0.cli.machine import mesh_door, processes, settings
 from nova0.cli.machine import role as roles
 from nova0.cli.output import age, counted
 from nova0.cli.store import accepting, access
+from nova0.controller.alerts import service as alerts
 from nova0.controller.compute.hosts import outdated_servers
-from nova0.controller.db import witness
+from nova0.controller.db import server_numbers, witness
 from nova0.mesh.cluster import machine_key_rotation
 from nova0.mesh.liveness.heartbeats import HEARTBEAT_S
 from nova0.mesh.trust import epochs, identity
 from nova0.objects import state_files
 from nova0.objects.redundancy import StoreCopy
-from nova0.replica import directory, store_copy
+from nova0.replica import controller_watch, directory, store_copy
 from nova0.system import atomic_file, paths
 
 HOSTS_TIMEOUT_S = 15.0
@@ -104,6 +105,8 @@ def _install(files: store_copy.Files, role: roles.Role, state_path: Path, epoch:
         shutil.copyfileobj(source, target)
     with access.connected(witness.store_of(state_path), write=True) as store, store.alone():
         outdated_servers.mark_unfinished()
+        server_numbers.leave_gap()
+        alerts.inherit({id: one for id, one in controller_watch.saved_state(files).records.items() if one.is_announced})
     for process in role.runs:
         epochs.save(mesh_dir, process, epochs.Term(epoch, identity.joined_as(mesh_dir)))
     (state_path / paths.DEMOTED_MARKER).unlink(missing_ok=True)

@@ -19,7 +19,7 @@ from nova0.cli.store import access
 from nova0.controller.backups import plans
 from nova0.controller.compute.hosts import outdated_servers
 from nova0.controller.data_files import audit
-from nova0.controller.db import witness
+from nova0.controller.db import server_numbers, witness
 from nova0.controller.db.migrations import runner
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.store import StoreDamaged
@@ -50,6 +50,7 @@ class CarryOver:
             with backup.alone():
                 lineage.record_restore(self.made_at)
                 outdated_servers.mark_unfinished()
+                server_numbers.leave_gap()
                 plans.pause()
 
     def _apply(self, replaced: Connection, backup: Connection) -> None:
@@ -60,6 +61,7 @@ class CarryOver:
                     one.resource.name for one in lost if one.index.keep_newer(one.resource, replaced, self.state_path)
                 ]
                 adoption.update(self.state_path, adoption.collect(replaced))
+                server_numbers.leave_gap(replaced)
                 newer_resources = discarded.find(replaced, backup)
                 is_later = lineage.descends_from_backup(replaced, self.made_at)
                 if is_later and not self.revive_access:

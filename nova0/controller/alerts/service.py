@@ -10,13 +10,14 @@ import msgspec
 from nova0.alerting import transport
 from nova0.alerting.alerter import Delivery
 from nova0.alerting.message import Message
+from nova0.alerting.tracker import Record
 from nova0.controller.alerts.tables import DestinationRow
 from nova0.controller.caller import Caller, service_call, transactional
 from nova0.controller.db.base_table import now
 from nova0.controller.db.operation_tables import FactRow
 from nova0.controller.db.transfer.comparison import Comparison
 from nova0.controller.errors import BadRequest, Conflict, NotFound
-from nova0.controller.health.issues import Issue
+from nova0.controller.health.issues import RECORDS_FACT, Issue, records
 from nova0.controller.identity.credentials import Vault
 from nova0.controller.services import Services
 
@@ -109,6 +110,12 @@ def issues(services: Services) -> list[Issue]:
         ]
 
     return services.store.read(transaction)
+
+
+def inherit(announced: dict[str, Record]) -> None:
+    """Take over the issues that a promoted standby has announced, so that the monitor reports their end."""
+    if announced:
+        FactRow.put(name=RECORDS_FACT, value=msgspec.to_builtins(records() | announced))
 
 
 def carry_over(comparison: Comparison) -> Iterator[str]:

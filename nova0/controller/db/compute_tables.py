@@ -7,8 +7,10 @@ from typing import Any, Self
 import msgspec
 from peewee import AutoField, BooleanField, CharField, CompositeKey, FloatField, IntegerField, TextField
 
+from nova0.controller.db import server_numbers
 from nova0.controller.db.base_table import JsonField, StructField, Table, new_id, now
 from nova0.controller.db.changes.publication import TO_ADMINS, TO_EVERYONE, Publication, everyone_if, of_server
+from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.sql.joined import JoinedField
 from nova0.objects.cell import ServerReport
 from nova0.objects.devices import FirmwareState
@@ -132,8 +134,13 @@ class InstanceRow(Table):
 
     @classmethod
     def create(cls, **columns: Any) -> Self:
-        """As every table's, with the columns that repeat values of the spec."""
-        return super().create(**columns | spec_columns(columns["spec"]))
+        """Insert a row with the columns that repeat values of the spec."""
+        if "id" not in columns and (number := server_numbers.take()):
+            columns["id"] = number
+        row = super().create(**columns | spec_columns(columns["spec"]))
+        if "id" in columns:
+            DATABASE.skip_used_ids("instance")
+        return row
 
     @property
     def cell_name(self) -> str:

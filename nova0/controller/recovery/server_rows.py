@@ -19,7 +19,6 @@ from nova0.controller.db.compute_tables import (
     spec_columns,
 )
 from nova0.controller.db.image_tables import ImageRow
-from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Topic, notify
 from nova0.controller.errors import Conflict
 from nova0.controller.hosts import deferred_calls, zones
@@ -89,7 +88,6 @@ def create(saved: SavedServer) -> None:
         **columns,
     )
     PastInstanceRow.delete().where(PastInstanceRow.uuid == instance.uuid).execute()
-    DATABASE.skip_used_ids("instance")
 
 
 def follow(uuid: str, host: str, copies: dict[str, ServerCopy], details: adoption.Details | None = None) -> list[str]:

@@ -63,6 +63,10 @@ class Identity:
             self._renew(newest, chain.signers, roots)
         return certificate
 
+    def save_trust(self) -> None:
+        """Save the known signers and roots, which `verify` may have been unable to do. Raises OSError."""
+        self._keep(self.chain.signers, self.chain.roots)
+
     def _keep(self, signed: Signed, records: tuple[Handover, ...]) -> None:
         """Roots and signers lie in one file with the certificate: they change together or not at all."""
         with _writing(self.state_dir):
