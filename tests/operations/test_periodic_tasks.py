@@ -15,6 +15,7 @@ from nova0.controller.compute import usage_audit as usage
 from nova0.controller.compute.hosts import removals
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.notifications import payloads
 from nova0.host.operations import running
 from nova0.mesh.errors import UnknownMethod
@@ -76,6 +77,17 @@ def test_a_stale_guest_that_cannot_be_removed_is_reported(world, option, monkeyp
         [problem] = wait_until(controller.bus.tasks.problems)
     option("fail", {}, "fake")
     assert '"clean up the compute agent of lab1" keeps failing' in problem and "simulated failure" in problem
+
+
+def test_a_full_disk_does_not_stop_the_cleanup_of_a_host(world, monkeypatch):
+    def fail(*_):
+        raise StoreUnavailable("the disk is full", "free space")
+
+    controller = world.conductor.controller
+    monkeypatch.setattr(removals.Removals, "_remove", fail)
+    controller.removals.ask("lab1", [SimpleNamespace(uuid="any")])
+    controller.removals._pool.join()
+    assert controller.bus.tasks.problems() == []
 
 
 @pytest.mark.covers("S282")

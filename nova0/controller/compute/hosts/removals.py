@@ -14,6 +14,7 @@ from nova0.controller.compute.hosts.reports import still_unassigned
 from nova0.controller.conductor.base import OperationContext
 from nova0.controller.db.base_table import new_id
 from nova0.controller.db.operation_tables import DeferredCallRow
+from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.hosts import deferred_calls
 from nova0.controller.hosts.deferred_calls import NOT_NOW
 from nova0.controller.volume.servers import exports
@@ -66,7 +67,7 @@ class Removals:
                     deferred_calls.deliver(self._context.store, self._context.bus, call)
                 for uuid in uuids:
                     removed += self._remove(host, uuid)
-        except NOT_NOW as error:
+        except (*NOT_NOW, StoreUnavailable) as error:
             what = "stale guests" if topic == ComputeAPI.topic else "temporary volume copies"
             log.info("%s: removing %s failed: %s; retrying", host, what, error.message)
         finally:
