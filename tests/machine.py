@@ -34,6 +34,16 @@ def drill_text(page, name):
     return re.search(rf"<!-- drill: {name} -->\n```\n(.*?)```", (HOW_TO / page).read_text(), re.DOTALL)[1]
 
 
+def drill_commands(page, name, places):
+    """Return the arguments of each nova0 command in a block of the manual, with the paths in `places` replaced."""
+    text = drill_text(page, name).replace("\\\n", "")
+    for there, here in places.items():
+        text = text.replace(there, str(here))
+    commands = [shlex.split(line, comments=True) for line in text.splitlines()]
+    assert all(words[:2] == ["sudo", "nova0"] for words in commands)
+    return [words[2:] for words in commands]
+
+
 class Machine:
     """A machine whose files are all in `folder`, and which has the name of that directory.
 
@@ -74,12 +84,8 @@ class Machine:
 
     def drill(self, page, name, places=()):
         """Run the nova0 commands of a block, with the paths in `places` replaced, and return their output."""
-        text = drill_text(page, name).replace("\\\n", "")
-        for there, here in {"/var/lib/nova0": self.state, **dict(places)}.items():
-            text = text.replace(there, str(here))
-        commands = [shlex.split(line) for line in text.splitlines()]
-        assert all(words[:2] == ["sudo", "nova0"] for words in commands)
-        return "".join(self.run(*words[2:]).stdout for words in commands)
+        places = {"/var/lib/nova0": self.state, **dict(places)}
+        return "".join(self.run(*words).stdout for words in drill_commands(page, name, places))
 
     def join(self, line, *options, code=0, **variables):
         """Join with a token, or with the whole line that `nova0 token` has printed."""

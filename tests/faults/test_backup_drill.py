@@ -16,10 +16,9 @@ import pytest
 from nova0.controller.db.witness import StoreRefused
 from nova0.controller.recovery import archive
 from tests import stores
+from tests.machine import drill_commands
 from tests.upgrade.cloud import Cloud
 from tests.waiting import wait_until
-
-DOCS = Path(__file__).parents[2] / "docs/how-to"
 
 
 class Operator(Cloud):
@@ -30,14 +29,9 @@ class Operator(Cloud):
         return super().nova0(machine, "--config-file", str(self.home / "nova0.conf"), *words, **options)
 
     def drill(self, page, name, url=""):
-        """What the commands of that block print."""
-        block = re.search(rf"<!-- drill: {name} -->\n```\n(.*?)```", (DOCS / page).read_text(), re.DOTALL)[1]
+        """Run the commands of a block of the manual, and return their output."""
         places = {"/srv": self.home, "/var/lib/nova0": self.home / "lab1", "postgresql://nova0@db/nova0": url}
-        for there, here in places.items():
-            block = block.replace(there, str(here))
-        commands = [line.partition(" #")[0].split() for line in block.splitlines()]
-        assert all(words[:2] == ["sudo", "nova0"] for words in commands)
-        return "".join(self.nova0("lab1", *words[2:]) for words in commands)
+        return "".join(self.nova0("lab1", *words) for words in drill_commands(page, name, places))
 
     def servers(self):
         return sorted(one["name"] for one in self.user("demo")("GET", "/v2.1/servers")["servers"])

@@ -54,6 +54,7 @@ def test_a_name_that_is_none_is_refused():
     assert "no attack 'no_such_attack'" in answer.stderr
 
 
+@pytest.mark.timeout(SCRIPT["WITHIN_S"] + 30)
 @pytest.mark.parametrize("name", sample(SCRIPTED, gate=set(SCRIPTED) - set(SLOW_ACCIDENTS)))
 def test_it_holds(name, tmp_path, monkeypatch):
     """An attack runs in this process, unless it uses nova0's modules itself and so could change their state."""

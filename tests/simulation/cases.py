@@ -187,10 +187,6 @@ def ten_years():
     decade.main(KERNEL.rng.random())
 
 
-def three_years():
-    decade.main(KERNEL.rng.random(), years=3)
-
-
 # The simulation must end each of the following cases.
 
 

@@ -99,7 +99,10 @@ class Cloud(Lab):
             yield from ((machine.name, one.name) for one in self.hosts if members.get(f"{one.name}/host") != "up")
 
     def operations(self):
-        return self.sql(f"SELECT kind, subject, step, error FROM operation WHERE state IN {UNFINISHED}")
+        """Return the unfinished operations, except the cleanups that wait for a lost host in case it joins again."""
+        names = {one.name for one in self.machines}
+        query = f"SELECT kind, subject, step, error, data ->> 'host' FROM operation WHERE state IN {UNFINISHED}"
+        return [row[:4] for row in self.sql(query) if row[2] != "await_host" or row[4] in names]
 
     def sql(self, statement, *values, machine=None):
         """Keep one connection for as long as a controller runs, because a new one must parse the schema."""

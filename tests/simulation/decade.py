@@ -20,7 +20,7 @@ from tests.waiting import wait_until
 
 DAY_S, YEAR_S = faults.DAY_S, 365.25 * faults.DAY_S
 GAPS_DAYS = (1, 1, 7, 30, 60)
-TIMEOUT_S = 900
+YEARS, TIMEOUT_S = 10, 900
 KEPT = {"%Y-%m-%d": 7, "%G-%V": 4, "%Y-%m": 6}  # These are a plan's defaults.
 SERVER_COPIES = 3
 # docs/reference/ports-and-files.md states the bounds of these.
@@ -120,11 +120,11 @@ class HomeLab(Cloud):
         assert (kept := set(Repository(self.repository).names())) == wanted, sorted(kept ^ wanted)
 
 
-def main(seed, years=10):
+def main(seed):
     lab, sizes = HomeLab(seed), []
     lab.start()
     for half in (1, 2):
-        while KERNEL.skipped_s < (years / 2 * half - 1) * YEAR_S + 200 * DAY_S:
+        while KERNEL.skipped_s < (YEARS / 2 * half - 1) * YEAR_S + 200 * DAY_S:
             lab.use(KERNEL.counts["visits"])
             KERNEL.counts["visits"] += 1
             lab.leave_alone(lab.rng.choice(GAPS_DAYS))
