@@ -61,6 +61,7 @@ class Cloud(Lab):
         super().__init__(KERNEL.root, **options)
         self.standby, self.webhook, self._readers = self.machine("lab3"), Webhook(), {}
         self.given_up = set()  # The operator was told that the data of these resources is lost.
+        self.never_ready = set()  # The creation of these resources may have failed, so they may have no data.
         self.on_rollback = []  # Each function gets the moment to which the database has returned.
         self.rollbacks, self.is_rolling_back = 0, False
         self.pet, self._numbers = "", itertools.count(4)  # Nobody touches the server `pet`.

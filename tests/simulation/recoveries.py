@@ -83,6 +83,7 @@ def replace_host(cloud, rng):
                 _stop_and_start(cloud, id)
         accept(cloud, gives_up=True)
     if old is cloud.standby:
+        cloud.webhook.open.pop(f"controller-{cloud.controller.name}", None)  # Only the standby could have ended it.
         cloud.controller.run("standby", "rm")
         cloud.add_standby(new)
 
@@ -155,7 +156,7 @@ def accept(cloud, gives_up=False):
         KERNEL.note(f"differences: {differences}")
         for one in sorted(differences, key=lambda one: (one["kind"] == "snapshot", one["kind"])):
             if one["state"] == "missing":
-                cloud.given_up |= {one["id"]} if gives_up else set()
+                cloud.given_up |= {one["id"]} if gives_up or one["id"] in cloud.never_ready else set()
                 KERNEL.note(f"deletes {one['id']}: {refusal(_delete, cloud.admin, one['kind'], one['id'])}")
             if owner := re.search(r"belongs to (\S+) in the database", one["error"]):
                 cloud.given_up.add(owner[1])  # The operator deletes it on purpose, even if it is a newer resource.

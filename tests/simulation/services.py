@@ -78,7 +78,9 @@ class Services:
         KERNEL.counts["acknowledged requests"] += 1
         self._busy.add(key)
         try:
+            self.cloud.never_ready.add(id)
             example.wait(self.tenant, id)
+            self.cloud.never_ready.remove(id)
             self._record(key, rollbacks, True, _content(example.read(self.tenant, id)))
         finally:
             self._busy.discard(key)
