@@ -9,6 +9,8 @@ import re
 import pytest
 
 from nova0.controller.db.base_table import now
+from nova0.controller.db.operation_tables import OutboxRow
+from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.notifications import outbox
 from nova0.host.virt.fake import FAIL_KEY
 from nova0.rpcapi.notifications import NotificationsAPI
@@ -72,6 +74,20 @@ def test_who_has_missed_some_learns_it(world):
     assert [world.users.demo.get(f"{PATH}?after={id}").status_code for id in (1, 10**9, "x")] == [410, 410, 400]
     [(id, _)] = events(world.users.demo.get(f"{PATH}?after=0&follow=false"))
     assert id >= 4
+
+
+def test_a_notification_from_a_wrong_clock_does_not_expire_the_earlier_ones(world):
+    def expired_after(*ages_days):
+        DATABASE.execute_sql("SAVEPOINT dates")
+        OutboxRow.delete().execute()
+        for id, days in enumerate((*ages_days, 0), 1):
+            OutboxRow.create(id=id, event_type="x", project_id="", payload="{}", created_at=now() - days * 86_400)
+        outbox.expire(now())
+        expired, _ = outbox.kept()
+        DATABASE.execute_sql("ROLLBACK TO dates")
+        return expired
+
+    assert world.store.write(lambda: [expired_after(9, 1, 400), expired_after(9, -400, 8, 1)]) == [1, 3]
 
 
 def test_they_are_cast_in_order(world):

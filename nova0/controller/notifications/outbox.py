@@ -87,9 +87,16 @@ def after(last: int, project_id: str | None = None) -> tuple[list[OutboxRow], in
 
 
 def expire(today: float) -> bool:
-    """Remove some of the oldest, but never the newest, whose id must not come again. False when none is that old."""
+    """Remove some expired notifications, and return whether there were any. The newest stays, because of its ID.
+
+    A wrong clock can have dated a row in the past, so the removal stops at the first recent row. It passes a row that
+    is dated far in the future.
+    """
     oldest, newest = kept()
-    cutoff = today - CONF.notification_days * 86_400
-    first = OutboxRow.select(OutboxRow.id).where(OutboxRow.id < min(oldest + 10 * PIECE, newest))
-    old = first.where(OutboxRow.created_at < cutoff).order_by(OutboxRow.id.desc()).first()
-    return old is not None and OutboxRow.delete().where(OutboxRow.id <= old.id).execute() > 0
+    span_s, end, last = CONF.notification_days * 86_400, min(oldest + 10 * PIECE, newest), 0
+    for id, created_at in DATABASE.rows("SELECT id, created_at FROM outbox WHERE id < ? ORDER BY id", (end,)):
+        if abs(today - created_at) <= span_s:
+            break
+        if created_at < today:
+            last = id
+    return last > 0 and OutboxRow.delete().where(OutboxRow.id <= last).execute() > 0
