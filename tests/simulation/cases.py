@@ -10,6 +10,7 @@ from functools import partial
 import gevent
 from nova0.agents.conductor import ConductorAgent
 
+from nova0.cli import asking
 from nova0.controller.compute.operations.boot import Boot
 from nova0.controller.conductor.operation import RetryAfter
 from tests.contract import declared
@@ -154,6 +155,22 @@ def new_server_before_an_adoption():
     servers.append(boot())
     recoveries.accept(cloud)
     assert [cloud.status_of(id) for id in servers] == ["ACTIVE"] * 3
+
+
+def deletion_during_a_restore():
+    """A restore lacked a file of the backup if a user deleted it before the operator had confirmed."""
+    cloud, asked = _started(), []
+    asking.confirm = lambda question, _: question.startswith("Restore") and (asked.append(question), gevent.sleep(10))
+    for kinds, words in ((("images", "buckets"), ("--all", "backups")), (("images",), ("backup.tar",))):
+        ids = [(one, one.create(cloud.admin, one.prepare(cloud.admin))) for one in map(declared.example, kinds)]
+        cloud.controller.run("backup", *words)
+        restore = gevent.spawn(cloud.controller.json, "restore", words[-1], "--yes")
+        wait_until(lambda: asked and asked.pop())
+        for example, id in ids:
+            example.delete(cloud.admin, id)
+        assert not (lost := restore.get()["missing_data"]), lost
+        recoveries.accept(cloud)
+        assert all(id in example.list(cloud.admin) for example, id in ids)
 
 
 def eviction_during_a_report():

@@ -63,7 +63,7 @@ class Cloud(Lab):
         self.given_up = set()  # The operator was told that the data of these resources is lost.
         self.never_ready = set()  # The creation of these resources may have failed, so they may have no data.
         self.on_rollback = []  # Each function gets the moment to which the database has returned.
-        self.rollbacks, self.is_rolling_back = 0, False
+        self.rollbacks, self.is_rolling_back, self.has_address_conflict = 0, False, False
         self.pet, self._numbers = "", itertools.count(4)  # Nobody touches the server `pet`.
         self.agents = {}  # It has the latest ComputeHost of each machine.
         self.request_begins = Event()  # A workload sets it.

@@ -159,6 +159,7 @@ def accept(cloud, gives_up=False):
                 cloud.given_up |= {one["id"]} if gives_up or one["id"] in cloud.never_ready else set()
                 KERNEL.note(f"deletes {one['id']}: {refusal(_delete, cloud.admin, one['kind'], one['id'])}")
             if owner := re.search(r"belongs to (\S+) in the database", one["error"]):
+                cloud.has_address_conflict = True
                 cloud.given_up.add(owner[1])  # The operator deletes it on purpose, even if it is a newer resource.
                 refusal(_delete, cloud.admin, "server", owner[1])
                 for kind in ("load balancers", "ports"):

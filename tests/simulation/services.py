@@ -48,6 +48,8 @@ class Services:
 
     def step(self):
         gevent.sleep(self.rng.expovariate(1 / MEAN_PAUSE_S))
+        if self.cloud.is_rolling_back and self.cloud.has_address_conflict:  # The operator has asked the users to wait.
+            return
         example = declared.example(kind := self.rng.choice(self.kinds))
         user = self.cloud.admin if example.by_admin else self.tenant
         own = [key for key, one in self.known.items() if key[0] == kind and one.exists and key not in self._busy]

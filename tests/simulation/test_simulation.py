@@ -15,6 +15,7 @@ REGRESSIONS = (
     "promotion_after_an_alert",
     "promotion_after_a_missed_rotation",
     "new_server_before_an_adoption",
+    "deletion_during_a_restore",
     "eviction_during_a_report",
     "suspension",
 )

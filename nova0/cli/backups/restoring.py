@@ -17,7 +17,7 @@ from nova0.cli.backups.manifest import Blob, Manifest
 from nova0.cli.backups.repository import Repository
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
-from nova0.controller.data_files import staging
+from nova0.controller.data_files import pins, staging
 from nova0.controller.db.transfer import copying
 from nova0.controller.image import storage
 from nova0.controller.recovery import archive
@@ -36,11 +36,11 @@ def unpack_controller(
     disk_files.write(into / "tar", manifest.controller.size, repository.extents(manifest.controller))
     unpacked = archive.unpack(into / "tar", into, state_path, progress)
     for id, blob in manifest.images.items():
-        if not storage.path(state_path, id).exists():
+        if not pins.keep_as(storage.path(state_path, id), into / archive.IMAGES / id):
             progress("unpack", f"image {id}")
             disk_files.write(into / archive.IMAGES / id, blob.size, repository.extents(blob))
     for name, blob in manifest.data_files().items():
-        if not (state_path / name).exists():
+        if not pins.keep_as(state_path / name, into / name):
             progress("unpack", "data files")
             disk_files.write(into / name, blob.size, repository.extents(blob))
     return unpacked

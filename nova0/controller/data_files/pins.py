@@ -26,6 +26,16 @@ def unlink(file: Path, data_directory: Path) -> None:
     file.unlink(missing_ok=True)  # Renaming a file onto its own hard link leaves both names.
 
 
+def keep_as(file: Path, link: Path) -> bool:
+    """Return whether a data file exists. If it can be hard-linked to `link`, a later deletion does not lose it."""
+    if not file.exists():
+        return False
+    link.parent.mkdir(0o700, parents=True, exist_ok=True)
+    with suppress(OSError):
+        os.link(file, link)
+    return link.exists() or file.exists()
+
+
 def begin(state_dir: Path) -> None:
     """Keep every file that is removed from now on. Call this before the snapshot is taken."""
     for directory in registry.directories():

@@ -21,7 +21,7 @@ from typing import IO, Annotated
 import msgspec
 import peewee
 
-from nova0.controller.data_files import references
+from nova0.controller.data_files import pins, references
 from nova0.controller.db import witness
 from nova0.controller.db.backends import factory
 from nova0.controller.db.migrations import runner
@@ -114,8 +114,9 @@ def _copy_store(source: Connection, path: Path, progress: copying.Progress) -> i
 
 
 def unpack(file: Path, into: Path, state_dir: Path, progress: copying.Progress) -> Manifest:
-    """Into an empty folder, each file checked; images that `state_dir` has are left out. Raises OSError; StoreRefused
-    for what is no whole backup, or names a file that none holds."""
+    """Unpack and verify a backup in an empty directory. Images that `state_dir` has are only linked, if possible.
+
+    Raise OSError, or StoreRefused if the backup is incomplete or has an unexpected file."""
     try:
         with tarfile.open(file, "r:") as archive:
             manifest = msgspec.json.decode(_member(archive, MANIFEST).read(), type=Manifest)
@@ -123,7 +124,7 @@ def unpack(file: Path, into: Path, state_dir: Path, progress: copying.Progress) 
                 parts = PurePosixPath(name).parts
                 if not parts or parts[0] not in (STORE, IMAGES, *IDENTITY) or ".." in parts:
                     raise ValueError(f"unexpected entry {name!r}")
-                if parts[0] == IMAGES and (state_dir / name).exists():
+                if parts[0] == IMAGES and pins.keep_as(state_dir / name, into / name):
                     continue
                 progress("unpack", name)
                 hashed = _Hashed(_member(archive, name))
