@@ -162,7 +162,7 @@ def accept(cloud, gives_up=False):
                 cloud.has_address_conflict = True
                 cloud.given_up.add(owner[1])  # The operator deletes it on purpose, even if it is a newer resource.
                 refusal(_delete, cloud.admin, "server", owner[1])
-                for kind in ("load balancers", "ports"):
+                for kind in ("load balancers", "VPNs", "ports"):
                     refusal(example(kind).delete, cloud.admin, owner[1])
             if one["detail"].endswith("the database uses none"):
                 cloud.controller.run("store", "accept", "--choose", KERNEL.rng.choice(one["copies"]), code=None)
