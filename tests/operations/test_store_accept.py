@@ -4,6 +4,7 @@ import msgspec
 import pytest
 
 from nova0.controller.compute.hosts import outdated_servers
+from nova0.controller.db import server_numbers
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.recovery import inventory, missing
@@ -294,6 +295,16 @@ def test_a_guest_that_has_the_address_of_a_deleted_server_is_adopted_once_that_i
     assert world.do(old, "forceDelete")["status"] == "gone"
     assert outcomes(accept(world, adopt=True)) == {new: ("new", True)}
     assert_consistent(world)
+
+
+@pytest.mark.postgresql
+def test_new_servers_continue_after_the_gap_in_the_internal_ids(world):
+    world.boot()
+    world.store.write(server_numbers.leave_gap)
+    world.boot()
+    world.boot()
+    first, *later = (id for (id,) in world.sql("SELECT id FROM instance ORDER BY id"))
+    assert len(later) == 2 and later[0] == first + server_numbers.GAP
 
 
 def volume_snapshots(world, volume, *names):
