@@ -253,6 +253,17 @@ def test_failures_leave_a_status_and_a_message_without_the_host(compute, me, mon
     assert len(texts) == 2 and not any(word in "".join(texts) for word in (HOST, "secret"))
 
 
+def test_a_snapshot_whose_deletion_has_failed_is_deleted_with_its_volume(compute, me, monkeypatch):
+    snapshot = make(me, "snapshot", volume_id=(id := make(me, size=1)))
+    with monkeypatch.context() as patch:
+        fails(patch, compute, "delete_snapshot", VolumeError("busy"))
+        me.delete(f"{V}/snapshots/{snapshot}")
+        becomes(me, snapshot, "error_deleting", "snapshot")
+    assert me.delete(f"{V}/volumes/{id}?cascade=true").status_code == 202
+    becomes(me, id, "gone")
+    assert shown(me, snapshot, "snapshot")["status"] == "gone"
+
+
 def test_work_outlasts_a_restart_of_controller_and_host(compute, me):
     with held(compute, "create") as asked:
         id = make(me, until=None, size=1)

@@ -151,7 +151,7 @@ def delete(row: VolumeRow, context: RequestContext, *, cascade: bool = False, fo
     doomed: list[VolumeRow | VolumeSnapshotRow] = [row, *kept]
     if not force:
         for snapshot in own:
-            work.require(snapshot, "be deleted with its volume", "available", "error", "deleting")
+            work.require(snapshot, "be deleted with its volume", "available", "error", "deleting", "error_deleting")
         for source in doomed:
             work.refuse_while_copied(source)
     for each in doomed:
