@@ -299,12 +299,11 @@ def test_a_guest_that_has_the_address_of_a_deleted_server_is_adopted_once_that_i
 
 @pytest.mark.postgresql
 def test_new_servers_continue_after_the_gap_in_the_internal_ids(world):
-    world.boot()
     world.store.write(server_numbers.leave_gap)
     world.boot()
     world.boot()
-    first, *later = (id for (id,) in world.sql("SELECT id FROM instance ORDER BY id"))
-    assert len(later) == 2 and later[0] == first + server_numbers.GAP
+    first, second = (id for (id,) in world.sql("SELECT id FROM instance ORDER BY created_at"))
+    assert server_numbers.GAP == first < second
 
 
 def volume_snapshots(world, volume, *names):

@@ -6,12 +6,15 @@ The ID is part of a guest's name in the hypervisor and of its EC2 ID. Call these
 from __future__ import annotations
 
 from contextlib import nullcontext
+from weakref import WeakKeyDictionary
 
 from nova0.controller.db.operation_tables import FactRow
 from nova0.controller.db.sql.connection import DATABASE, Connection
 
 GAP = 10_000
 _FACT = "next_server_number"
+# A gap is only left while no controller runs, so a connection that finds none at its first check never checks again.
+_had_gap: WeakKeyDictionary[Connection, bool] = WeakKeyDictionary()
 
 
 def leave_gap(replaced: Connection | None = None) -> None:
@@ -23,7 +26,9 @@ def leave_gap(replaced: Connection | None = None) -> None:
 
 def take() -> int | None:
     """Return the ID for the first server after a gap, or None if the database can choose the ID."""
-    if not (number := _reserved()):
+    number = _reserved() if _had_gap.get(connection := DATABASE.current(), True) else 0
+    _had_gap.setdefault(connection, bool(number))
+    if not number:
         return None
     FactRow.delete().where(FactRow.name == _FACT).execute()
     return number if number > _highest() else None

@@ -145,6 +145,10 @@ class CurrentConnection:
     def rows(self, sql: str, values: Sequence[Any] = ()) -> list[Any]:
         return list(_current.get().execute_sql(sql, values))
 
+    def current(self) -> peewee.Database:
+        """Return the connection itself."""
+        return _current.get()
+
     def __getattr__(self, name: str) -> Any:
         return getattr(_current.get(), name)
 
