@@ -169,3 +169,19 @@ def test_only_the_roots_word_counts_and_never_an_older_one(lab):
         more = issue(signer, mine.cluster, mine.host, ("controller", "host"), mine.key, node_id=mine.node_id,
                      agent_signer=mine.agent_signer)  # fmt: skip
         one.signer_rotation.reissued(Chain(more, one.identity.chain.signers))
+
+
+def test_a_proof_that_is_revoked_during_a_handshake_is_requested_again(lab, caplog):
+    one = host(lab)
+    all_up(lab.main, one)
+    peer, hello = one.roster.peers[lab.main.node], one.signals.hello
+
+    def revoke_proof(met):
+        peer.chain, one.signals.hello = None, hello
+        return hello(met)
+
+    wait_until(lambda: one.links.to(peer).up)
+    one.signals.hello = revoke_proof
+    peer.link.renew()
+    wait_until(lambda: one.signals.hello is hello and peer.chain and peer.link.up, "a new proof")
+    assert not [record for record in caplog.records if record.exc_info]

@@ -83,6 +83,8 @@ class PeerLink(Link):
                 self._state = AsyncResult()
                 self._signals.tombstones_first(peer, welcome.tombstones)
                 self._loop_socket.put(self._signals.hello(welcome.tombstone_digest.digest))
+        if peer.chain is None:  # The next attempt requests its present certificate.
+            raise Unreachable(f"{peer.node}: the signer of its certificate was revoked during the handshake")
         self.up, self.trouble, self.fatal = True, "", None
         self._turned_away = 0
         this.counts.links_up += 1
