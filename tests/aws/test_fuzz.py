@@ -34,6 +34,7 @@ def test_the_signed_seeds_are_valid():
 
 
 @pytest.mark.full
+@pytest.mark.once
 @pytest.mark.parametrize("name", TARGETS)
 def test_a_search_guided_by_coverage_finds_nothing(name, tmp_path):
     pytest.importorskip("atheris")

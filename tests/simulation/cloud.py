@@ -120,7 +120,7 @@ class Cloud(Lab):
         """Surround a return of the database to `moment`, and tell the workloads."""
         self.is_rolling_back = True
         yield
-        self.is_rolling_back, self.rollbacks = False, self.rollbacks + 1
+        self.is_rolling_back, self.has_address_conflict, self.rollbacks = False, False, self.rollbacks + 1
         for callback in self.on_rollback:
             callback(moment)
 

@@ -74,6 +74,7 @@ def replace_host(cloud, rng):
     with cloud.rolling_back(moment):
         cloud.machines.remove(old := _lose_host(cloud))
         cloud.controller.run("evict", old.name, "--yes")
+        cloud.given_up |= {id for (id,) in cloud.sql("SELECT id FROM vpn WHERE host = ?", old.name)}
         new = cloud.add_host()
         wait_until(lambda: not cloud.operations(), cloud.operations, TIMEOUT_S, 2)
         done = cloud.controller.run("restore", place, "--disks", code=None)

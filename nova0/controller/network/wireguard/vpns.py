@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterable
 from ipaddress import IPv4Network
 from typing import Any
@@ -21,6 +22,8 @@ from nova0.controller.network.routing.candidates import Liveness
 from nova0.controller.network.wireguard.tables import Sponsor, VpnClientRow, VpnRow
 from nova0.controller.scheduler import network_needs as needs
 from nova0.objects.host import MOST_VPN_CLIENTS, MOST_VPNS, VpnClient, VpnState, VpnView
+
+log = logging.getLogger(__name__)
 
 OWNER = router_ports.VPN
 CLIENT_RANGES = (IPv4Network("100.127.255.0/24"), IPv4Network("198.19.255.0/24"))  # that few people have at home
@@ -123,8 +126,9 @@ def port_deleted(port_id: str) -> None:
 
 
 def forget_host(host: str) -> None:
-    """Its VPNs end: their keys were there alone."""
+    """Delete the VPNs of a host that leaves the cloud, because only that host has their private keys."""
     for row in VpnRow.where("host = ?", host):
+        log.warning("deleting VPN %s of project %s, because its host %s has left", row.id, row.project_id, host)
         remove(row)
 
 
