@@ -5,10 +5,12 @@ import logging
 import time
 import uuid
 from contextlib import closing
+from dataclasses import replace
 
 import pytest
 from cell_tree import ok
 from secret_requests import BINARY, V1, container, store
+from served import client_env
 
 from nova0.controller.api import application
 from nova0.controller.auth.policy import Policy
@@ -228,3 +230,21 @@ print(manager.get_container(box.container_id).secret_refs[0]["name"])
 manager.delete_secret(made[0].secret_id, ignore_missing=False)
 """
     assert clients.python(program).splitlines() == ["[12, 12, 12]", "p3", "a"]
+
+
+@pytest.mark.full
+def test_project_cleanup_deletes_several_pages_and_respects_dates(cloud, clients):
+    def after_cleanup(*filters):
+        stock.openstack("project", "cleanup", "--auth-project", "--auto-approve", *filters)
+        return [ok(user.get(f"{V1}/{kind}"))["total"] for kind in ("secrets", "containers")]
+
+    user = cloud.new_user("tidy", "tidy", "member")
+    stock = replace(clients, env=client_env(cloud, "tidy", "tidy"))
+    paths = [store(user) for _ in range(35)]
+    for path in paths[:12]:
+        container(user, a=path)
+    old = SecretRow.id.in_([path.rpartition("/")[2] for path in paths[12:]])
+    cloud.store.write(lambda: SecretRow.update(created_at=1e9, updated_at=1.2e9).where(old).execute())
+    assert after_cleanup("--updated-before", "2005-01-01T00:00:00") == [35, 12]
+    assert after_cleanup("--created-before", "2005-01-01T00:00:00") == [12, 12]
+    assert after_cleanup() == [0, 0]

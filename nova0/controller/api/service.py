@@ -65,7 +65,7 @@ class Service:
         self.versioned = self.microversions is microversion  # A subclass negotiates any other microversions.
         self.legacy, self.project_in_path = declared.is_legacy, declared.project_in_path
         self.shape, self.is_enabled = shape_of(name), True
-        self._routes = routes
+        self._routes, self._path_alias = routes, declared.path_alias
 
     @cached_property
     def variants(self) -> dict[tuple[str, str], list[Route]]:
@@ -151,6 +151,8 @@ class Service:
         path = "/" + environ["PATH_INFO"].strip("/")
         if self.api.assumes_json and "/tags/" not in path:  # A tag may itself end in ".json".
             path = path.removesuffix(".json")
+        if self._path_alias:
+            path = re.sub(*self._path_alias, path)
         environ["nova0.path"] = (self.mount + path).rstrip("/")
         if environ["PATH_INFO"].endswith("/") and re.fullmatch(
             self.api.empty_id, f"{environ['REQUEST_METHOD']} {path}"

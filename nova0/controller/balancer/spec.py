@@ -14,6 +14,8 @@ from nova0.controller.specs.model import (
     ServiceSpec,
 )
 
+_WITHOUT_LBAAS = (r"^/(?!lbaas\b|octavia\b|$)", "/lbaas/")  # Octavia serves both forms.
+
 SPEC = ServiceSpec(
     name="balancer",
     layer=75,
@@ -22,8 +24,8 @@ SPEC = ServiceSpec(
         Api(
             "load-balancer",
             (
-                Mount("/load-balancer/v2", ("api.balancer",)),
-                Mount("/load-balancer/v2.0", ("api.balancer",)),
+                Mount("/load-balancer/v2", ("api.balancer",), path_alias=_WITHOUT_LBAAS),
+                Mount("/load-balancer/v2.0", ("api.balancer",), path_alias=_WITHOUT_LBAAS),
                 Mount("/load-balancer", ("api.versions.balancer",), is_stateless=True),
             ),
             error_body="api.error_bodies:balancer_shape",

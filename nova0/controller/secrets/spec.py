@@ -2,6 +2,7 @@
 
 from nova0.controller.specs.model import Api, Catalog, Cells, Every, Mount, Owned, Quota, ServiceSpec
 
+_URL_AS_ID = (r"^/(secrets|containers)/https?:/.*?/v1/\1/", r"/\1/")  # openstacksdk sends the reference as the ID.
 _DISPATCHER = "api.secrets.service:SecretsService"
 SPEC = ServiceSpec(
     name="secrets",
@@ -11,7 +12,9 @@ SPEC = ServiceSpec(
         Api(
             "key-manager",
             (
-                Mount("/key-manager/v1", ("api.secrets", "api.versions.secrets:ONE"), _DISPATCHER),
+                Mount(
+                    "/key-manager/v1", ("api.secrets", "api.versions.secrets:ONE"), _DISPATCHER, path_alias=_URL_AS_ID
+                ),
                 Mount("/key-manager", ("api.versions.secrets:EVERY",), _DISPATCHER, is_stateless=True),
             ),
             error_body="api.error_bodies:secrets_shape",

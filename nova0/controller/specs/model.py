@@ -24,6 +24,7 @@ class Mount(NamedTuple):
     project_in_path: bool = False  # The routes also answer below /PROJECT_ID.
     is_stateless: bool = False  # It needs no data files, so an API machine serves it without the leader.
     stateful_parts: tuple[str, ...] = ()  # A path that contains one of these needs the leader nevertheless.
+    path_alias: tuple[str, str] | None = None  # This pattern and its replacement convert another spelling of a path.
     only_below: tuple[str, ...] = ()  # It is imported on demand for these subpaths. The next mount serves the others.
 
 

@@ -29,10 +29,10 @@ _SORT_KEYS: dict[str, Any] = {one.name: one for one in (*_EQUAL.values(), Secret
 # The API shows whole seconds, so each comparison applies to the start or the end of a second.
 _COMPARISONS = {"gte": (operator.ge, 0), "gt": (operator.ge, 1), "lt": (operator.lt, 0), "lte": (operator.lt, 1)}
 _TEXT = v.TEXT | {"pattern": v.PRINTABLE}
-CONTAINERS_QUERY = views.PAGE_QUERY | dict.fromkeys(("name", "type", "marker"), _TEXT)
+CONTAINERS_QUERY = views.PAGE_QUERY | dict.fromkeys(("name", "type", "marker", "first"), _TEXT)
 SECRETS_QUERY = {
     **views.PAGE_QUERY,
-    **dict.fromkeys((*_EQUAL, *_TIMES, "sort", "marker"), _TEXT),
+    **dict.fromkeys((*_EQUAL, *_TIMES, "sort", "marker", "first"), _TEXT),
     "bits": views.NUMBER,
     "acl_only": v.BOOLEAN,
 }

@@ -66,20 +66,31 @@ def view(request: Request, row: Row) -> dict[str, Any]:
 
 
 def page_of_rows(request: Request, key: str, conditions: Sequence[Any], order: Sequence[Any] = ()) -> dict[str, Any]:
-    """Return the requested page of the secrets or the containers that meet the SQL conditions."""
+    """Return the requested page of the secrets or the containers that meet the SQL conditions.
+
+    The link to the next page names its first item, so a client that deletes while it lists skips nothing.
+    """
     table: Any = table_of(request)
     (offset, limit), marker = _window(request), request.query.get("marker")
+    first_offset, _, first = (request.query.get("first") or "").partition(".")
+    first = first if first_offset == str(offset) else ""  # A client may reuse a link with another offset.
 
-    def read() -> tuple[list[Row], int, int]:
+    def read() -> tuple[list[Row], int, list[str]]:
         query = table.select(table.id).where(*conditions).order_by(*order, table.created_at, table.id)
-        ids, start = [id for (id,) in query.tuples()], offset
+        ids = [id for (id,) in query.tuples()]
+        start = ids.index(first) if first in ids else offset
         if marker:  # Openstacksdk sends one after the last page, and would otherwise get that page again.
-            start = len(ids) - len(paging.after_marker(ids, marker.rpartition("/")[2], str))
+            last = marker.rpartition("/")[2]
+            was_deleted = first and last not in ids
+            start = len(ids) - (0 if was_deleted else len(paging.after_marker(ids, last, str)))
         columns = [one for one in table._meta.sorted_fields if one.name not in ("sealed", "metadata")]
-        return list(query.select(*columns).offset(start).limit(limit)), start, len(ids)
+        return list(query.select(*columns).offset(start).limit(limit)), start, ids
 
-    rows, start, total = request.store.read(read)
-    return {key: [view(request, row) for row in rows]} | _navigation(request, start, limit, total)
+    rows, start, ids = request.store.read(read)
+    links = _navigation(request, start, limit, len(ids))
+    if "next" in links:
+        links["next"] = links["next"].replace("?", f"?first={start + limit}.{ids[start + limit]}&", 1)
+    return {key: [view(request, row) for row in rows]} | links
 
 
 def page_of_list(request: Request, key: str, items: list[Any]) -> dict[str, Any]:
@@ -93,7 +104,7 @@ def _window(request: Request) -> tuple[int, int]:
 
 
 def _navigation(request: Request, offset: int, limit: int, total: int) -> dict[str, Any]:
-    query = {name: request.query.get(name) for name in request.query if name != "marker"}
+    query = {name: request.query.get(name) for name in request.query if name not in ("marker", "first")}
     links = (("previous", max(0, offset - limit), offset > 0), ("next", offset + limit, offset + limit < total))
     return {"total": total} | {
         name: f"{url(request)}?{urlencode(query | {'limit': limit, 'offset': start})}"
