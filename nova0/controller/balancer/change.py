@@ -160,7 +160,7 @@ def _with_consequences(kind: Kind, current: Values, changes: Values) -> Values:
         implied = next((action for action, target in REDIRECTS.items() if changes.get(target)), current["action"])
         if (action := changes.get("action") or implied) != current["action"]:
             return dict.fromkeys([*REDIRECTS.values(), "redirect_http_code"]) | changes | {"action": action}
-    elif kind is RULE and changes.get("type", current["type"]) not in KEYED_RULES:
+    elif kind is RULE and changes.get("type", current["type"]) not in (*KEYED_RULES, current["type"]):
         return {"key": None} | changes
     elif kind is LISTENER and changes.get("hsts_max_age", 0) is None:
         return {"hsts_include_subdomains": None, "hsts_preload": None} | changes

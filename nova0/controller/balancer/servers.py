@@ -102,7 +102,7 @@ def server_of(tree: Tree, member: Part) -> str | None:
     subnet_id = member.settings["subnet_id"] or tree.row.settings["vip_subnet_id"]
     for held in FixedAddressRow.where("subnet_id = ? AND ip_address = ?", subnet_id, member.settings["address"]):
         port = PortRow.known("id", held.port_id)
-        if port.project_id == tree.row.project_id and port.device_owner.startswith("compute:"):
+        if port.project_id == tree.row.project_id and port.server_id:
             return str(port.device_id)
     return None
 

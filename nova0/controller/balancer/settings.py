@@ -37,6 +37,9 @@ def parse(schema: type[Attributes], what: str, values: Mapping[str, Any]) -> Val
     if "SCTP" in (values.get("protocol"), values.get("type")):
         raise Unimplemented("nova0 does not support SCTP in load balancers.")
     given = {key: value for key, value in values.items() if value not in (None, "", [])}
+    for key in given.keys() & {"provider", "provider_name"}:
+        if given[key] not in (names := get_args(Provider)):
+            raise BadRequest(f"Invalid {what}: {key} must be one of {', '.join(names)}, not {given[key]!r:.80}.")
     try:
         return dict(msgspec.to_builtins(msgspec.convert(given, schema, strict=False)))
     except msgspec.ValidationError as error:
@@ -141,7 +144,7 @@ class Listener(WithTls, kw_only=True):
         else:
             reason = "needs the protocol TERMINATED_HTTPS"
             self.refuse(reason, "default_tls_container_ref", "sni_container_refs", "client_ca_tls_container_ref")
-            self.refuse(reason, "tls_ciphers", "tls_versions", "alpn_protocols", "hsts_max_age")
+            self.refuse(reason, "hsts_max_age")
             for header in self.insert_headers:
                 require(not header.startswith("X-SSL"), f"the header {header} {reason}")
             self.hsts_max_age = None
@@ -225,16 +228,15 @@ class Monitor(Resource, kw_only=True):
 
     def check(self) -> None:
         require(self.http_version in (None, 1.0, 1.1), "http_version must be 1.0 or 1.1")
+        if self.http_version != 1.1:
+            self.refuse("needs http_version 1.1", "domain_name")
         if self.type not in ("HTTP", "HTTPS"):
-            names = ("http_method", "url_path", "expected_codes", "http_version", "domain_name")
-            self.refuse("needs the type HTTP or HTTPS", *names)
+            self.refuse("needs the type HTTP or HTTPS", "http_method", "url_path", "expected_codes")
             return
         self.http_method, self.url_path = self.http_method or "GET", self.url_path or "/"
         self.expected_codes = self.expected_codes or "200"
         ends = self.expected_codes.split("-")
         require(ends == sorted(ends), "the range in expected_codes must begin with the lower code")
-        if self.http_version != 1.1:
-            self.refuse("needs http_version 1.1", "domain_name")
 
 
 class L7Policy(Resource, kw_only=True):
@@ -252,8 +254,8 @@ class L7Policy(Resource, kw_only=True):
             require(bool(getattr(self, target)) == (action == self.action), f"{target} and {action} need each other")
         if self.redirect_url or self.redirect_prefix:
             self.redirect_http_code = self.redirect_http_code or 302
-        else:
-            self.refuse("needs redirect_url or redirect_prefix", "redirect_http_code")
+        elif self.redirect_pool_id:  # Octavia drops the code here, and keeps it for REJECT.
+            self.redirect_http_code = None
 
 
 class L7Rule(Resource, kw_only=True):
@@ -264,8 +266,10 @@ class L7Rule(Resource, kw_only=True):
     invert: bool = False
 
     def check(self) -> None:
-        has_key = self.type in KEYED_RULES
-        require(bool(self.key) == has_key, f"the type {self.type} {'needs a' if has_key else 'has no'} key")
+        if self.type in KEYED_RULES:
+            require(self.key, f"the type {self.type} needs a key")
+        elif self.type.startswith("SSL_"):
+            require(not self.key, f"the type {self.type} has no key")
         if self.type == "FILE_TYPE":
             require(self.compare_type in ("EQUAL_TO", "REGEX"), "FILE_TYPE needs the compare_type EQUAL_TO or REGEX")
         elif self.type == "SSL_CONN_HAS_CERT":

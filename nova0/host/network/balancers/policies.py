@@ -9,6 +9,7 @@ from nova0.host.network.balancers.driver import BalancerError
 from nova0.objects.network.balancers import L7Rule, Listener
 
 _METHODS = {"EQUAL_TO": "str", "STARTS_WITH": "beg", "ENDS_WITH": "end", "CONTAINS": "sub", "REGEX": "reg"}
+_QUOTED = re.compile(r""""[^"]*"|'[^']*'""")
 _EXTENSION = "path,field(-1,/),field(2,.,0),field(-1,.)"
 
 
@@ -56,14 +57,25 @@ def _tests(rule: L7Rule) -> list[str]:
         if not rule.value.isdecimal():
             raise BalancerError("The value of an SSL_VERIFY_RESULT rule must be a number.")
         return [f"ssl_c_verify eq {int(rule.value)}"]
+    patterns = " ".join(map(word, dict.fromkeys((rule.value, _unquoted(rule) or rule.value))))
     if rule.type == "FILE_TYPE" and rule.compare_type == "EQUAL_TO":
-        return [f"path -m end -- .{word(rule.value.removeprefix('.'))}"]
+        return [f"path -m end -- {patterns}"]
     samples = {
         "HOST_NAME": ["req.hdr(host) -i", "req.hdr(host),regsub(:[0-9]+$,) -i"],
         "PATH": ["path"],
-        "FILE_TYPE": [_EXTENSION, f"{_EXTENSION},regsub(^,.)"],
+        "FILE_TYPE": ["path", _EXTENSION, f"{_EXTENSION},regsub(^,.)"],
         "HEADER": [fetch("req.fhdr", rule.key), fetch("req.hdr", rule.key)],  # These are the value and its list items.
         "COOKIE": [fetch("req.cook", rule.key)],
         "SSL_DN_FIELD": [fetch("ssl_c_s_dn", rule.key)],
     }
-    return [f"{sample} -m {_METHODS[rule.compare_type]} -- {word(rule.value)}" for sample in samples[rule.type]]
+    return [f"{sample} -m {_METHODS[rule.compare_type]} -- {patterns}" for sample in samples[rule.type]]
+
+
+def _unquoted(rule: L7Rule) -> str:
+    """Return a rule's value as HAProxy reads it from Octavia, which does not escape quotes, or "" if it is unusable."""
+    if rule.compare_type != "REGEX":
+        return _QUOTED.sub(lambda found: found[0][1:-1], rule.value)
+    try:
+        return re.compile(rule.value[1:-1]).pattern if _QUOTED.fullmatch(rule.value) else ""
+    except re.error:
+        return ""
