@@ -203,6 +203,19 @@ print(cloud.get_server("a").status, ours.connect("nova0-admin").identity.find_us
         assert tested.demo.delete(f"{SERVERS}/{endless.json()['server']['id']}").status_code == 204
         wait_until(lambda: len(tested.demo.get(SERVERS).json()["servers"]) == 1)
 
+    def test_slow_tasks_show_their_status(self, tested):
+        actions = {
+            "REBOOT": {"reboot": {"type": "SOFT"}},
+            "REBUILD": {"rebuild": {"imageRef": tested.image}},
+            "PASSWORD": {"changePassword": {"adminPass": "secret"}},
+        }
+        paths = [f"{SERVERS}/{tested.built(tested.boot('slow-task=0.1'))['id']}" for _ in actions]
+        tested.cloud.fault("slow-task", seconds=600, count=len(actions))
+        for path, (status, action) in zip(paths, actions.items(), strict=True):
+            request = gevent.spawn(tested.admin.post, f"{path}/action", action)  # changePassword is synchronous.
+            wait_until(lambda path=path, status=status: tested.demo.get(path).json()["server"]["status"] == status)
+            request.kill()
+
     def test_quota_is_refused_as_each_api_does(self, tested):
         assert tested.boot("quota").json()["forbidden"]["message"].startswith("Quota exceeded")
         network = tested.demo.post(NETWORKS, {"network": {}}, headers={FAULT: "quota"})

@@ -13,10 +13,10 @@ from nova0.objects.errors import NoValidHost
 
 HEADER = "X-Nova0-Fault"
 OF_BOOTS = ("no-valid-host", "error", "slow-build")
-KINDS = (*OF_BOOTS, "quota", "slow", "unavailable", "lost-request", "lost-answer")
+KINDS = (*OF_BOOTS, "quota", "slow", "unavailable", "lost-request", "lost-answer", "slow-task")
 MOST_SECONDS = 600
 MOST_ORDERED = 100
-MOST_BOOTS = 10_000  # requests whose boots are remembered
+MAX_REMEMBERED = 10_000  # The faults of this many requests can still affect their operations.
 BY_ORDER = "because a test injected this fault"
 
 
@@ -37,6 +37,8 @@ class Fault:
             return False
         if self.kind == "quota" and (method != "POST" or path.endswith("/auth/tokens")):
             return False
+        if self.kind == "slow-task" and (method in ("GET", "HEAD") or path.endswith("/auth/tokens")):
+            return False
         return fnmatchcase(method, self.method) and fnmatchcase(path, self.path)
 
 
@@ -45,7 +47,7 @@ class Faults:
 
     def __init__(self) -> None:
         self.ordered: list[Fault] = []
-        self._boots: OrderedDict[str, Fault] = OrderedDict()  # by request id
+        self._of_operations: OrderedDict[str, Fault] = OrderedDict()  # by request id
 
     def order(self, fault: Fault) -> None:
         """Raises Conflict."""
@@ -55,7 +57,7 @@ class Faults:
 
     def forget(self) -> None:
         self.ordered.clear()
-        self._boots.clear()
+        self._of_operations.clear()
 
     def take(self, request_id: str, method: str, path: str, header: str | None) -> Fault | None:
         """The fault of this request: its header's, else the first ordered one that fits. Raises BadRequest."""
@@ -65,22 +67,26 @@ class Faults:
             return None
         fault.count -= 1
         self.ordered = [one for one in self.ordered if one.count]
-        if fault.kind in OF_BOOTS:
-            self._boots[request_id] = fault
-            if len(self._boots) > MOST_BOOTS:
-                self._boots.popitem(last=False)
+        if fault.kind in (*OF_BOOTS, "slow-task"):
+            self._of_operations[request_id] = fault
+            if len(self._of_operations) > MAX_REMEMBERED:
+                self._of_operations.popitem(last=False)
         return fault
 
     def instead_of_step(self, operation: Operation) -> RetryAfter | None:
-        """For OperationContext: the boot fails or waits at the step where a real one would."""
-        fault = self._boots.get(operation.row.request_id)
-        if fault is None or operation.kind != "boot":
+        """Delay the first step of any operation, or let a boot fail or wait at the step where a real one would."""
+        fault = self._of_operations.get(operation.row.request_id)
+        if fault is None:
+            return None
+        left = operation.row.created_at + fault.seconds - now()
+        if fault.kind == "slow-task" and left > 0:
+            return RetryAfter(seconds=left)
+        if operation.kind != "boot":
             return None
         if (fault.kind, operation.step) == ("no-valid-host", "schedule"):
             raise NoValidHost(f"No valid host was found. There are not enough hosts available, {BY_ORDER}.")
         if (fault.kind, operation.step) == ("error", "prepare"):
             raise Failed(f"Build of instance {operation.uuid} aborted, {BY_ORDER}.")
-        left = operation.row.created_at + fault.seconds - now()
         if (fault.kind, operation.step) == ("slow-build", "prepare") and left > 0:
             return RetryAfter(seconds=left)
         return None
