@@ -50,7 +50,8 @@ from nova0.objects.volume import Pool
 # 8: `prepare` can also start the guest.
 # 9: load balancers.
 # 10: DNS zones.
-SERVICE_VERSION = 10
+# 11: volumes as CDs, blank disks with XFS.
+SERVICE_VERSION = 11
 
 # The controller lists this as the `what` of a Trouble for a host with which it has no protocol in common.
 INCOMPATIBLE_VERSION = "incompatible version"

@@ -99,7 +99,7 @@ class BlankDisk(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Swap or an ephemeral disk: a file on its guest's host, made empty but for that format."""
 
     device: Annotated[str, msgspec.Meta(pattern=r"\Avd[b-z]\Z")]
-    guest_format: Literal["swap", "ext2", "ext3", "ext4"]
+    guest_format: Literal["swap", "ext2", "ext3", "ext4", "xfs"]
     size_mb: Annotated[int, msgspec.Meta(ge=0, le=1 << 41)]  # of swap: at most its flavor's, and with 0 just that
     tag: Name = ""
 

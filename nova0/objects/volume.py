@@ -209,6 +209,7 @@ class AttachedVolume(msgspec.Struct, frozen=True, kw_only=True):
     limits: IoLimits = IoLimits()  # of its type's QoS specs
     tag: Name = ""
     path: Name = ""  # A container has the volume here instead of in /mnt/DEVICE.
+    is_cdrom: bool = False  # If the machine type has no such `bus` for CDs, the host chooses another.
 
 
 class Mirror(msgspec.Struct, frozen=True, kw_only=True):

@@ -36,7 +36,7 @@ def test_a_port_may_use_the_addresses_of_its_pairs(cloud, network):
     port = make_port(cloud.demo, network, allowed_address_pairs=sent)
     assert port["allowed_address_pairs"] == [
         {"ip_address": "10.9.0.7/24", "mac_address": port["mac_address"]},
-        {"ip_address": "fd00::1", "mac_address": "00:00:5e:00:01:01"},
+        sent[1],
     ]
     view = host_view(cloud, port)
     assert view.neighbours[0].pairs == view.ports[0].pairs == (

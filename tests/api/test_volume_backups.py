@@ -85,7 +85,9 @@ def test_a_chain_holds_only_what_changed_and_outlives_its_volume(cloud, pool, me
     me.delete(f"{V}/volumes/{id}")
     becomes(me, id, "gone")
     assert "3 backups" in cloud.admin.delete(f"/identity/v3/projects/{me.project_id}").text
-    new = me.post(f"{V}/volumes", {"volume": {"backup_id": third, "size": 2}}, **at("3.47")).json()["volume"]["id"]
+    new = me.post(f"{V}/volumes", {"volume": {"backup_id": third, "size": 2}}, **at("3.47")).json()["volume"]
+    assert new["status"] == "creating"
+    new = new["id"]
     assert becomes(me, new, "available")["metadata"] == {"a": "1", "src_backup_id": third}
     io(pool, new, "read -P 9 0 64k", "read -P 1 8M 1M", "read -P 0 9M 1M", "read -P 2 20M 1M", "read -P 0 2047M 1M")
     for one in (third, second, full):

@@ -162,7 +162,7 @@ class Client:
     def boot(self, **more: Any) -> str:
         asked = self.create(**more)
         assert asked.status == 202, asked
-        assert self.rested(asked.server)["status"] == "ACTIVE", self.show(asked.server)
+        assert self.rested(asked.server)["status"] == "ACTIVE", str(self.show(asked.server).get("fault"))
         return asked.server
 
     def do(self, server: str, action: str, body: Any = None) -> dict[str, Any]:

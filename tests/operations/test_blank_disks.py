@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
+import shutil
 from dataclasses import replace
 
 import pytest
 
+from nova0.host.disk.blank import make_raw
 from nova0.objects.metadata import ec2_meta_data
 from tests.operations import checker
 from tests.operations.cases import CASES, OPTIONS
@@ -106,3 +108,12 @@ def test_no_crash_while_one_is_carried_loses_it_or_leaves_a_copy(world, monkeypa
         for point in {point for point in points if point[1].endswith("_disk") or point[0] == "within"}:
             for controller, returns in VICTIMS[point[0]] if points.count(point) > 1 else ():
                 run(world, case, back, (point, 1), controller, returns)
+
+
+def test_an_ephemeral_disk_can_have_xfs(world, tmp_path):
+    if not shutil.which("mkfs.xfs", path="/usr/sbin:/sbin"):
+        pytest.skip("needs xfsprogs")
+    server = world.boot(flavorRef="roomy", block_device_mapping_v2=[blank(volume_size=1, guest_format="xfs")])
+    make_raw(tmp_path / "disk", world.record(server).ephemeral_disks[0], "ephemeral0")
+    with open(tmp_path / "disk", "rb") as disk:
+        assert disk.read(4) == b"XFSB" and b"ephemeral0" in disk.read(508)

@@ -72,7 +72,7 @@ def test_a_bad_mapping_leaves_nothing(world):
         ([mapping("image", world.image, boot_index=0)], {}, "volume_size"),
         ([first | {"boot_index": 2}], {}, "Boot sequence"),
         ([first], {"imageRef": ""}, "Boot sequence"),
-        ([first | {"disk_bus": "scsi"}], {}, "disk_bus"),
+        ([first, mapping("blank", volume_size=1, disk_bus="scsi")], {}, "disk_bus"),
         (
             [{"source_type": "blank", "destination_type": "local", "guest_format": "swap"}],
             {},
@@ -241,3 +241,19 @@ def test_an_image_of_a_local_root_and_a_volume_survives_a_restart_and_leaves_not
     assert world.request("GET", path).status_code == 404
     assert world.sql("SELECT id FROM volume_snapshot") == [(listed["snapshot_id"],)]
     assert not world.guests(world.show(server)[HOST])[server]["frozen"]
+
+
+def test_the_roots_bus_and_a_cd_survive_a_rebuild_and_an_image(world):
+    def drives(server):
+        return [(one.bus, one.is_cdrom, one.read_only) for one in world.record(server).volumes]
+
+    root = mapping("image", world.image, boot_index=0, volume_size=1, disk_bus="scsi", guest_format="ext4")
+    cd = mapping("image", world.new_iso(), boot_index=1, volume_size=1, device_type="cdrom")
+    server, expected = world.boot(imageRef="", block_device_mapping_v2=[root, cd]), [("scsi", 0, 0), ("ide", 1, 1)]
+    assert drives(server) == expected
+    assert (
+        world.do(server, "rebuild", {"imageRef": world.new_image()})["OS-EXT-SRV-ATTR:root_device_name"] == "/dev/sda"
+    )
+    image = world.act(server, "createImage", {"name": "both"}).body["image_id"]
+    world.wait_idle()
+    assert drives(server) == drives(world.boot(imageRef=image)) == expected

@@ -110,3 +110,22 @@ def test_its_snapshot_is_a_disk_whose_servers_take_a_cd_beside_their_config_driv
     assert two.after("rebuild", {"imageRef": by_scsi}) == "again installs"
     assert two.after("rebuild", {"imageRef": image}) == installed
     checker.settle(cloud)
+
+
+@pytest.mark.parametrize(("root_bus", "cd_bus"), [("virtio", None), ("scsi", "sata"), ("virtio", "scsi")])
+def test_a_blank_root_volume_is_installed_from_an_iso_volume(real, root_bus, cd_bus):  # noqa: F811
+    volume = {"destination_type": "volume", "volume_size": 1, "delete_on_termination": True}
+    root = {"source_type": "blank", "boot_index": 0, "disk_bus": root_bus}
+    cd = {"source_type": "image", "uuid": real.new_iso("volume"), "boot_index": 1, "device_type": "cdrom"}
+    mappings = [volume | root, volume | cd | ({"disk_bus": cd_bus} if cd_bus else {})]
+    guest = Guest(real, server := real.boot(imageRef="", block_device_mapping_v2=mappings, config_drive=True))
+    assert guest.says() == "volume installs"
+    real.do(server, "os-migrateLive", LIVE)
+    assert guest.after_reset() == "volume is installed"
+    installer = real.show(server)["os-extended-volumes:volumes_attached"][1]["id"]
+    assert real.detach_volume(server, installer).status == 409
+    real.do(server, "os-stop")
+    assert real.detach_volume(server, installer).status == 202
+    real.wait_idle()
+    assert guest.after("os-start") == "volume is installed"
+    real.do(server, "forceDelete")

@@ -39,6 +39,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--subnet", type=number.ipv4_subnet, metavar="SUBNET", help="the LAN's subnet (default: that of the hosts)"
     )
+    parser.add_argument(
+        "--members-choose",
+        action=argparse.BooleanOptionalAction,
+        help="let members choose any free address of the range for a floating IP (off until it is set)",
+    )
 
 
 def run(args: argparse.Namespace) -> int:
@@ -50,6 +55,10 @@ def run(args: argparse.Namespace) -> int:
     wanted = {"dhcp": True} if args.dhcp else args.range
     if args.subnet and not wanted:
         raise Failure("--subnet requires an address range or --dhcp", code=2)
+    if args.members_choose is not None:
+        if args.rm:
+            raise Failure("--members-choose cannot be combined with --rm", code=2)
+        wanted = (wanted or {}) | {"members_choose": args.members_choose}
     cloud = moving.administrator(args) if wanted or args.rm else Cloud.of(args)
     if wanted:
         cloud.post("nova0", "/lan", {"lan": wanted | ({"cidr": args.subnet} if args.subnet else {})})
@@ -64,4 +73,6 @@ def run(args: argparse.Namespace) -> int:
         ranges = ", ".join(f"{one['first']}-{one['last']}" for one in lan["ranges"])
         source = f"the DHCP server of {', '.join(lan['cidrs'])}" if lan["dhcp"] else f"{ranges} ({lan['free']} free)"
         say(f"servers get LAN addresses from {source}: use `nova0 launch --lan`")
+        if lan.get("members_choose"):
+            say("members can choose the address of a floating IP")
     return 0

@@ -123,7 +123,7 @@ def boot(context: RequestContext, wanted: Wanted, route: CellRoute | None = None
     if image:
         check_has_disk(context, flavor, image)
     check_fit(flavor, origin)
-    hardware = guest_devices.requested(flavor, origin.properties)
+    hardware = guest_devices.requested(flavor, origin.properties, devices)
     guest_devices.check_block_devices(devices, hardware)
     spec = checked(
         ServerSpec(

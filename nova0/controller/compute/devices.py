@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import re
-from typing import Any
+from collections.abc import Sequence
 
 import msgspec
 
 from nova0.controller.errors import BadRequest
+from nova0.controller.servers.block_devices import Device, is_cdrom
 from nova0.objects import architecture
 from nova0.objects.devices import CHOICES, VIF_ALIASES, GuestDevices
 from nova0.objects.flavor import Flavor
@@ -29,8 +30,14 @@ _VIF_MODELS = ("virtio", "e1000", "e1000e", "igb", "rtl8139", "ne2k_pci", "pcnet
 _OTHER_QEMU_NICS = re.compile(r"virtio-[a-z-]+|e1000-[a-z0-9]+|i82[a-z0-9]+|ne2k_isa|tulip|usb-net")
 
 
-def requested(flavor: Flavor, properties: dict[str, str]) -> GuestDevices:
-    """Return the devices of a new or rebuilt server. Raise BadRequest that names the unsupported property."""
+def requested(flavor: Flavor, properties: dict[str, str], mappings: Sequence[Device] = ()) -> GuestDevices:
+    """Return the devices of a new or rebuilt server. Raise BadRequest that names the unsupported property.
+
+    The bus in the block device mapping of the first boot disk overrides the image's.
+    """
+    root = next((one for one in mappings if one.get("boot_index", -1) >= 0 and not is_cdrom(one)), {})
+    if (bus := root.get("disk_bus")) and bus != properties.get("hw_disk_bus", "").lower():
+        properties = ({"hw_scsi_model": "virtio-scsi"} if bus == "scsi" else {}) | properties | {"hw_disk_bus": bus}
     _refuse_unsupported(flavor, properties)
     is_arm = architecture.of_image(properties) == architecture.AARCH64
     is_q35 = "q35" in properties.get("hw_machine_type", "")
@@ -84,13 +91,13 @@ def check_resize(spec: GuestSpec, flavor: Flavor) -> None:
             )
 
 
-def check_block_devices(mappings: list[dict[str, Any]], devices: GuestDevices) -> None:
+def check_block_devices(mappings: list[Device], devices: GuestDevices) -> None:
     """Raise BadRequest if a block device mapping names another bus than the server's."""
     for mapping in mappings:
-        if mapping.get("disk_bus", devices.disk_bus) != devices.disk_bus:
+        if mapping.get("disk_bus", devices.disk_bus) != devices.disk_bus and not is_cdrom(mapping):
             raise BadRequest(
                 f"block_device_mapping_v2.disk_bus: all disks of this server are on the {devices.disk_bus} bus. "
-                "Leave it out, or set hw_disk_bus on the image."
+                "Leave it out, or set it for the root disk too, or set hw_disk_bus on the image."
             )
 
 

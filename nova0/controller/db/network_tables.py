@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from peewee import AutoField, BooleanField, CharField, CompositeKey, FloatField, IntegerField, TextField
 
 from nova0.controller.db.base_table import JsonField, Table, new_id, now
@@ -20,6 +22,7 @@ class NetworkRow(Table):
     shared = BooleanField(default=False)
     external = BooleanField(default=False)
     is_default = BooleanField(default=False)  # of the external ones
+    members_choose_addresses = BooleanField(default=False)  # This applies to floating IPs in the allocation pools.
     port_security_enabled = BooleanField(default=True)
     mtu = IntegerField(default=1450)
     vni = IntegerField(unique=True)
@@ -154,6 +157,16 @@ class PortRow(Table):
     revision = IntegerField(default=1)
     created_at = FloatField(default=now)
     updated_at = FloatField(default=now)
+
+    @property
+    def server_id(self) -> str:
+        """Return the ID of the server that has this port, or "". A user can give a free port a server's owner."""
+        return str(self.device_id) if self.device_owner.startswith("compute:") else ""
+
+    @classmethod
+    def has_server(cls) -> Any:
+        """Return the SQL condition for ports with a `server_id`."""
+        return cls.device_owner.startswith("compute:") & (cls.device_id != "")
 
     def shown_status(self, network_is_up: bool | None = None) -> str:
         """`status` says whether it is wired; one that is set down, or whose network is, passes nothing all the same."""

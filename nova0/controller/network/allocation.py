@@ -169,7 +169,7 @@ def take_back(subnet: SubnetRow) -> list[PortRow]:
     table = FixedAddressRow
     have = PortRow.id.in_(table.select(table.port_id).where(table.subnet_id == subnet.id))
     other = peewee.fn.EXISTS(table.select().where(table.port_id == PortRow.id, table.subnet_id != subnet.id))
-    need = PortRow.device_owner.startswith(CLOUDS_OWN) | (PortRow.device_owner.startswith("compute:") & ~other)
+    need = PortRow.device_owner.startswith(CLOUDS_OWN) | (PortRow.has_server() & ~other)
     if PortRow.select().where(have & need if ipv6.is_automatic(subnet) else have).exists():
         raise errors.Conflict(
             f"Unable to complete operation on subnet {subnet.id}: "

@@ -52,9 +52,7 @@ def count_in(group_id: str) -> int:
 
 def servers_in(group_id: str) -> list[str]:
     """The uuids of the servers that have a port with that security group."""
-    ports: Any = PortRow.select(PortRow.device_id).where(
-        PortRow.security_groups.has(group_id), PortRow.device_owner.startswith("compute:")
-    )
+    ports: Any = PortRow.select(PortRow.device_id).where(PortRow.security_groups.has(group_id), PortRow.has_server())
     return [uuid for (uuid,) in ports.distinct().tuples()]
 
 

@@ -148,7 +148,8 @@ def rewrite_attachments(saved: SavedServer) -> list[str]:
 
 def attach(saved: AttachedVolume, server_id: str, **columns: object) -> None:
     """Create an attachment like a saved one. `columns` adds or replaces values."""
-    same = {name: getattr(saved, name) for name in ("volume_id", "device", "bus", "boot_index", "path", "read_only")}
+    names = ("volume_id", "device", "bus", "is_cdrom", "boot_index", "path", "read_only")
+    same = {name: getattr(saved, name) for name in names}
     VolumeAttachmentRow.create(
         **same | columns, server_id=server_id, status="attached", attached_at=now(), tag=saved.tag or None
     )

@@ -79,12 +79,14 @@ class Request(ServerSpec, frozen=True, kw_only=True, dict=True, gc=True):
     @cached_property
     def driver_needs(self) -> DriverNeeds:
         volumes = self.root_volume or any(one.get("destination_type") == "volume" for one in self.block_devices)
-        takes = self.takes
+        takes, has_cd = self.takes, any(one.get("device_type") == "cdrom" for one in self.block_devices)
         return DriverNeeds(
             capabilities.vm_mode(self.image_properties),
             self.image.disk_format if self.image else "",
             bool(volumes or self.has_volumes),
-            capabilities.required(self) + (capabilities.Operation.SERVER_SNAPSHOTS,) * self.has_snapshots,
+            capabilities.required(self)
+            + (capabilities.Operation.SERVER_SNAPSHOTS,) * self.has_snapshots
+            + (capabilities.Operation.CHANGE_CD,) * has_cd,
             bool(nodes.requested_class(takes.resources)) and not (takes.vcpus or takes.memory_mb or takes.disk_gb),
         )
 

@@ -16,12 +16,12 @@ from nova0.objects.devices import CHOICES
 
 PROPERTY = "block_device_mapping"  # of an image that stands for snapshots of volumes
 MOST = 26
+SERVICE_VERSION = 11  # These hosts have volumes as CDs, and blank disks with XFS.
 _INVALID = "Block Device Mapping is Invalid"
 _BAD_ORDER = f"{_INVALID}: Boot sequence for the instance and image/block device mapping combination is not valid."
 # What a mapping may say and hosts do not follow -> the only word that is true
-_OPTIONS: dict[str, Any] = {"device_type": "disk", "guest_format": None}
-_OF_LOCAL: dict[str, Any] = {"device_name": "vda", "tag": None, "volume_type": None}
-_BLANK_FORMATS = ("swap", "ext2", "ext3", "ext4")
+_OF_LOCAL: dict[str, Any] = {"device_type": "disk", "device_name": "vda", "tag": None, "volume_type": None}
+_BLANK_FORMATS = ("swap", "ext2", "ext3", "ext4", "xfs")
 _TEXTS = ("uuid", "guest_format", "source_type", "destination_type", "device_name", "tag", "volume_type", "disk_bus")
 
 Device = dict[str, Any]
@@ -65,6 +65,10 @@ def of_image(text: str) -> list[tuple[Device, Device]]:
         raise BadRequest(f"{field} must be a JSON list of mappings.")
     kept = [one for one in listed if one.get("snapshot_id") or one.get("volume_id")]
     return [(one, _one(_of_v1(one) | {"boot_index": one.get("boot_index")}, field)) for one in kept]
+
+
+def is_cdrom(device: Device) -> bool:
+    return device.get("device_type") == "cdrom"
 
 
 def _ordered(devices: list[Device]) -> list[Device]:
@@ -113,12 +117,12 @@ def _one(given: Device, field: str) -> Device:
         raise BadRequest(f"{field}: source_type {source} needs the {source}'s uuid.")
     if device["disk_bus"] and device["disk_bus"] not in CHOICES["hw_disk_bus"]:
         raise BadRequest(f"{field}.disk_bus: nova0 supports only {', '.join(CHOICES['hw_disk_bus'])}.")
-    options = _OPTIONS | (_OF_LOCAL if destination == "local" else {})
-    if (source, destination) == ("blank", "local"):
+    options = _OF_LOCAL if destination == "local" else {"device_type": "disk"}
+    if destination == "volume" and is_cdrom(given):
+        device["device_type"], options = "cdrom", {}
+    elif (source, destination) == ("blank", "local"):  # As in Nova, no other disk is formatted.
         device["guest_format"] = given.get("guest_format") or "ext4"
         options = {name: options[name] for name in ("device_type", "volume_type")}
-    elif source == "blank":
-        del options["guest_format"]  # Terraform sends it, and Nova does not format a volume either.
     elif destination == "local":
         device["volume_size"] = 0  # The flavor sets the size of a local root disk, as in Nova.
     for name, only in options.items():

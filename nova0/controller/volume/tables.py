@@ -156,6 +156,7 @@ class VolumeAttachmentRow(Table):
     status = CharField(default="reserved")
     device = CharField(null=True)  # vdb
     bus = CharField(default="virtio")
+    is_cdrom = BooleanField(default=False)
     boot_index = IntegerField(null=True)
     tag = CharField(null=True)
     path = CharField(default="")  # A container has the volume here. The default is /mnt/DEVICE.

@@ -32,6 +32,8 @@ def make_raw(path: Path, blank: BlankDisk, label: str) -> None:
     os.truncate(path, blank.size_mb * 1024**2)
     if blank.is_swap:
         _run("util-linux", "mkswap", "-L", label, path)
+    elif blank.guest_format == "xfs":
+        _run("xfsprogs", "mkfs.xfs", "-q", "-L", label, path)
     else:
         _run("e2fsprogs", "mke2fs", "-q", "-F", "-t", blank.guest_format, "-L", label, path)
 

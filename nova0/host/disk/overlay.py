@@ -53,7 +53,7 @@ def stands_alone(base: Path, disk_format: str) -> int:
             virtual = inspection.inspect(file.fileno(), disk_format)
     except BadFormat as error:
         raise ImageUnusable(f"creating a disk: {error}") from None
-    found = info(base, disk_format)
+    found = info(base, "raw" if disk_format == "iso" else disk_format)
     elsewhere = found.get("backing-filename") or found.get("format-specific", {}).get("data", {}).get("data-file")
     if elsewhere:
         raise ImageUnusable(f"creating a disk: the image refers to another file ({elsewhere}): upload it flattened")

@@ -57,7 +57,7 @@ class Image:
         if disk_format is None:
             raise ImageUnusable(f"image {self.ref.name} is {self.ref.disk_format}: upload it as raw or qcow2")
         path = self.fetch()
-        if (size := overlay.stands_alone(path, disk_format)) > max_bytes:
+        if (size := overlay.stands_alone(path, self.ref.disk_format)) > max_bytes:
             raise ImageUnusable(
                 f"image {self.ref.name} needs {-(-size // GIB)} GiB: create a volume of at least that size"
             )

@@ -9,6 +9,7 @@ from results import DATA, FAILED, PASSED, Outcomes
 from two_hosts import TwoHosts
 
 from suites import Choice
+from tests.operations.installer import installer_iso
 
 JOURNEY = True
 IMPORTED = (
@@ -21,6 +22,8 @@ IMPORTED = (
 
 def steps(cloud: TwoHosts, choice: Choice) -> Iterator[tuple[str, Outcomes]]:
     (cloud.folder / "disk.raw").write_bytes(bytes(4096))
+    (cloud.folder / "installer.iso").write_bytes(installer_iso("installer"))
+    cloud.first.run("network", "lan", "--members-choose")
     yield "opentofu", journey(cloud, "opentofu.tf", "0 added, 4 changed, 0 destroyed", IMPORTED)
 
 
@@ -32,7 +35,7 @@ def journey(cloud: TwoHosts, file: str, changes: str, imported: tuple[str, ...])
     providers = {"terraform": {"required_providers": {"openstack": {"source": str(source)}}}}
     (cloud.folder / "providers.tf.json").write_text(json.dumps(providers))
     shutil.copy(DATA / "journeys" / file, cloud.folder)
-    environment = {"OS_CLOUD": "devstack", "TF_CLI_ARGS": "-no-color", "TF_INPUT": "0"}
+    environment = {"TF_CLI_ARGS": "-no-color", "TF_INPUT": "0"}
     outcomes = {}
 
     def check(name: str, expected: str, *arguments: str) -> None:

@@ -2,7 +2,10 @@
 variable "revision" { default = 1 }
 
 # Without this setting, this version of the provider calls Neutron's former load balancer extension.
-provider "openstack" { use_octavia = true }
+provider "openstack" {
+  cloud       = "devstack"
+  use_octavia = true
+}
 
 data "openstack_networking_network_v2" "private" { name = "private" }
 data "openstack_networking_subnet_v2" "private" { network_id = data.openstack_networking_network_v2.private.id }

@@ -1,6 +1,8 @@
 # A higher revision changes the network, the image, the server and the attached volume in place.
 variable "revision" { default = 1 }
 
+provider "openstack" { cloud = "devstack" }
+
 data "openstack_networking_network_v2" "public" { name = "public" }
 
 resource "openstack_networking_network_v2" "lab" {
@@ -90,4 +92,94 @@ resource "openstack_dns_recordset_v2" "web" {
   name    = "WWW.HomeLab.example.org."
   type    = "CNAME"
   records = ["Web.example.org."]
+}
+
+provider "openstack" {
+  alias = "admin"
+  cloud = "devstack-admin"
+}
+
+resource "openstack_networking_network_v2" "segment" {
+  provider = openstack.admin
+  segments {
+    network_type    = "vxlan"
+    segmentation_id = 4711
+  }
+}
+
+resource "openstack_networking_floatingip_v2" "chosen" {
+  pool    = "public"
+  address = "172.24.4.240"
+}
+
+resource "openstack_networking_port_v2" "free" {
+  network_id   = openstack_networking_subnet_v2.lab.network_id
+  device_owner = "compute:nova"
+  depends_on   = [openstack_networking_port_v2.gateway]
+  allowed_address_pairs {
+    ip_address  = "2001:DB8:0::A"
+    mac_address = "FA:16:3E:00:00:0A"
+  }
+}
+
+resource "openstack_images_image_v2" "installer" {
+  name             = "installer"
+  local_file_path  = "installer.iso"
+  container_format = "bare"
+  disk_format      = "iso"
+}
+
+resource "openstack_compute_instance_v2" "installed" {
+  name        = "installed"
+  flavor_name = "m1.tiny"
+  network { uuid = openstack_networking_subnet_v2.lab.network_id }
+  block_device {
+    source_type           = "blank"
+    destination_type      = "volume"
+    volume_size           = 1
+    boot_index            = 0
+    delete_on_termination = true
+  }
+  block_device {
+    source_type           = "image"
+    uuid                  = openstack_images_image_v2.installer.id
+    destination_type      = "volume"
+    device_type           = "cdrom"
+    volume_size           = 1
+    boot_index            = 1
+    delete_on_termination = true
+  }
+}
+
+resource "openstack_compute_flavor_v2" "scratch" {
+  provider  = openstack.admin
+  name      = "scratch"
+  vcpus     = 1
+  ram       = 64
+  disk      = 1
+  ephemeral = 1
+  is_public = true
+}
+
+resource "openstack_compute_instance_v2" "scsi" {
+  name      = "scsi"
+  flavor_id = openstack_compute_flavor_v2.scratch.id
+  network { uuid = openstack_networking_subnet_v2.lab.network_id }
+  block_device {
+    source_type           = "image"
+    uuid                  = openstack_images_image_v2.blank.id
+    destination_type      = "volume"
+    disk_bus              = "scsi"
+    guest_format          = "ext4"
+    volume_size           = 1
+    boot_index            = 0
+    delete_on_termination = true
+  }
+  block_device {
+    source_type      = "blank"
+    destination_type = "local"
+    guest_format     = "xfs"
+    volume_size      = 1
+    boot_index       = -1
+  }
 }

@@ -31,7 +31,7 @@ def _view(row: FloatingIpRow) -> dict[str, Any]:
         "ip": row.address,
         "pool": NetworkRow.known("id", row.network_id).name or row.network_id,
         "fixed_ip": row.fixed_ip,
-        "instance_id": port.device_id if port and port.device_owner.startswith("compute:") else None,
+        "instance_id": port.device_id if port and port.server_id else None,
     }
 
 

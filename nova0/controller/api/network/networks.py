@@ -12,6 +12,7 @@ from nova0.controller.api.network.values import TRUTH
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.network_tables import NetworkRow, SubnetRow
+from nova0.controller.errors import BadRequest
 from nova0.controller.formats import validation as v
 from nova0.controller.network import allocation, resources, sharing
 from nova0.controller.network.physical import segments
@@ -38,22 +39,29 @@ _CHANGEABLE = {
     "dns_domain": v.TEXT,
     "qos_policy_id": v.or_null(v.TEXT),
 }
+_SEGMENT = {
+    "provider:network_type": v.missing("network types other than vxlan, flat and vlan", *segments.TYPES),
+    "provider:physical_network": v.or_null({"type": "string", "maxLength": 64}),
+    "provider:segmentation_id": {"type": "integer", "minimum": 1, "maximum": allocation.LAST_VNI},
+}
+# Gophercloud sends 0 and "" for the attributes that a segment lacks.
+_LISTED_SEGMENT = _SEGMENT | {
+    "provider:segmentation_id": v.or_null(_SEGMENT["provider:segmentation_id"] | {"minimum": 0})
+}
 _CREATE = v.obj(
     _CHANGEABLE
+    | _SEGMENT
     | listing.OWNED
     | {
         "availability_zone_hints": {"type": "array", "maxItems": 1, "items": {"enum": ["nova"]}},
-        "provider:network_type": v.missing("network types other than vxlan, flat and vlan", *segments.TYPES),
-        "provider:physical_network": v.or_null({"type": "string", "maxLength": 64}),
-        "provider:segmentation_id": {"type": "integer", "minimum": 1, "maximum": allocation.LAST_VNI},
         "pvlan": v.missing("private VLANs", False),
         "qinq": v.missing("guest VLAN tagging", False),
-        "segments": v.missing("multi-segment networks", []),
+        "segments": v.or_null({"type": "array", "maxItems": 100, "items": v.obj(_LISTED_SEGMENT)}),
         "vlan_qinq": v.missing("guest VLAN tagging", False),
         "vlan_transparent": v.missing("guest VLAN tagging", False),
     }
 )
-_UPDATE = v.obj(_CHANGEABLE | {key: one for key, one in _CREATE["properties"].items() if key.startswith("provider:")})
+_UPDATE = v.obj(_CHANGEABLE | _SEGMENT)
 _FILTERS = {
     **listing.columns(NetworkRow, "admin_state_up", "is_default", "mtu", "port_security_enabled"),
     **listing.columns(NetworkRow, "dns_domain", "qos_policy_id"),
@@ -121,8 +129,21 @@ def show(request: Request, id: str) -> dict[str, Any]:
 def create(request: Request) -> dict[str, Any]:
     items, many = listing.wanted(request, "network", _CREATE, "networks")
 
-    created = service.create(request, *(listing.parse(service.NetworkSpec, item) for item in items))
+    created = service.create(request, *(listing.parse(service.NetworkSpec, _with_segment(item)) for item in items))
     return listing.answer_created("network", "networks", [view(request, one) for one in created], many)
+
+
+def _with_segment(item: dict[str, Any]) -> dict[str, Any]:
+    """Move the attributes of the only entry of `segments` to the top level."""
+    if not (listed := item.get("segments")):
+        return item
+    if len(listed) > 1:
+        raise BadRequest("segments: nova0 does not support multi-segment networks yet.", "InvalidInput")
+    if any(map(item.get, _SEGMENT)):
+        raise BadRequest(
+            "segments: do not combine it with provider attributes.", "SegmentsSetInConjunctionWithProviders"
+        )
+    return item | {key: value for key, value in listed[0].items() if value}
 
 
 @route("PUT", "/networks/<id>", needs="member", takes=listing.body("network", _UPDATE), returns={"network": object})

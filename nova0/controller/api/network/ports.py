@@ -38,7 +38,8 @@ RESOURCE = replace(
     },
 )
 _FIXED = v.obj({"subnet_id": v.UUID, "ip_address": v.IP})
-_PAIR = v.obj({"ip_address": v.CIDR, "mac_address": v.MAC}, ["ip_address"])
+_MAC_AS_SENT = {"anyOf": [v.MAC]}  # `values.plain` would normalise a plain v.MAC.
+_PAIR = v.obj({"ip_address": v.CIDR, "mac_address": _MAC_AS_SENT}, ["ip_address"])
 _OPTION = v.obj(
     {"opt_name": v.TEXT, "opt_value": v.or_null(v.TEXT), "ip_version": {"enum": [4, 6, "4", "6"]}},
     ["opt_name", "opt_value"],
@@ -133,7 +134,7 @@ def view(request: Request, port: service.Port) -> dict[str, Any]:
         "security_groups": row.security_groups,
         "port_security_enabled": row.port_security_enabled,
         "fixed_ips": [{"subnet_id": one.subnet_id, "ip_address": one.ip_address} for one in fixed],
-        "allowed_address_pairs": row.allowed_address_pairs,
+        "allowed_address_pairs": port_extras.pairs_as_sent(row),
         "extra_dhcp_opts": row.extra_dhcp_opts,
         "dns_name": row.dns_name,
         "dns_domain": row.dns_domain,

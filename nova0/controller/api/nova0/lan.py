@@ -10,7 +10,13 @@ from nova0.controller.formats import validation as v
 from nova0.controller.network.service import lan as service
 
 _TEXT = {"type": "string", "minLength": 1, "maxLength": 64}
-_FIELDS = {"first": _TEXT, "last": _TEXT, "cidr": _TEXT, "dhcp": {"type": "boolean"}}
+_FIELDS = {
+    "first": _TEXT,
+    "last": _TEXT,
+    "cidr": _TEXT,
+    "dhcp": {"type": "boolean"},
+    "members_choose": {"type": "boolean"},
+}
 _STATUS = {"lan": object, "host_ranges": list}
 
 
@@ -27,6 +33,7 @@ def show(request: Request) -> dict[str, Any]:
             {"first": pool["start"], "last": pool["end"]} for one in lan.subnets for pool in one.allocation_pools
         ],
         "free": free,
+        "members_choose": lan.network.members_choose_addresses,
     }
     return {"lan": shown, "host_ranges": list(map(str, host_ranges))}
 

@@ -140,7 +140,8 @@ class CellMove(CellPlacement[MoveState]):
         if image is None or self.state.spec is None:
             raise Failed(f"image {self.state.image_id}, which contains the server's disk, is not active")
         blanks = [one for one in self.state.spec.block_devices if one.get("source_type") == "blank"]
-        devices = block_devices.normalised(image.id, [], blanks)[1]
+        root = [one | {"uuid": image.id} for one in self.state.spec.block_devices if one.get("boot_index") == 0]
+        devices = block_devices.normalised(image.id, [], root + blanks)[1]
         return replace(self.state.spec, image=image, block_devices=devices, zone=self.state.zone)
 
     def keeps_failed_server(self) -> bool:
@@ -220,7 +221,7 @@ def _portable_spec(row: InstanceRow) -> ServerSpec:
         replace(
             spec,
             flavor=(own := flavors.as_object(flavor)),
-            devices=guest_devices.requested(own, spec.image_properties),
+            devices=guest_devices.requested(own, spec.image_properties, spec.block_devices),
             security_groups=group_ids or spec.security_groups,
             block_devices=[one for one in spec.block_devices if one["destination_type"] == "local"],
             hints={},

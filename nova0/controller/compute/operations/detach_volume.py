@@ -37,6 +37,10 @@ class DetachVolume(ChangeVolume[AttachmentState]):
         if attachment.status != "attached":
             raise BadRequest(f"Invalid volume: volume {attachment.volume_id} is {attachment.status}. Retry later.")
         cls.check_hotplug(row)
+        if attachment.is_cdrom and row.vm_state not in (VmState.STOPPED, VmState.SHELVED, VmState.SHELVED_OFFLOADED):
+            raise Conflict(
+                f"Volume {attachment.volume_id} is a CD drive of instance {row.uuid}: stop the instance first."
+            )
         if row.vm_state == VmState.PAUSED:
             raise Conflict(f"Cannot detach a volume while instance {row.uuid} is paused: unpause it first.")
         attachments.announce_detach(attachment.volume_id)

@@ -64,7 +64,7 @@ class InPlaceRestore(Replacement[InPlaceStateT]):
 
     def switched(self, old: InstanceRow) -> None:
         bus = InstanceRow.known("uuid", self.uuid).spec.devices.disk_bus
-        VolumeAttachmentRow.change({"server_id": self.uuid}, bus=bus)
+        VolumeAttachmentRow.change({"server_id": self.uuid, "is_cdrom": False}, bus=bus)
 
     def revert_volumes(self) -> None:
         """Start to return the volumes to their snapshots. Call it inside a transaction."""

@@ -132,7 +132,7 @@ class Rebuild(Replacement[RebuildState]):
             spec["cpu"] = msgspec.convert(cpu, GuestCpu)
         keeps_disk = bool(root and not reimages)
         if not keeps_disk:
-            wanted = devices.requested(flavor, (root or image).properties)
+            wanted = devices.requested(flavor, (root or image).properties, row.spec.block_devices)
             offered = tuple(host.state.get("hardware", {}).get("devices", ())) if host else ()
             is_qemu = host is not None and host.state.get("hypervisor_type") == "QEMU"
             # A libvirt host of release 0.1.0 reports no devices. The request stays as it is, so check_image refuses it.
@@ -174,7 +174,7 @@ class Rebuild(Replacement[RebuildState]):
         deferred_calls.enqueue(self.target).drop_disk(self.uuid, old.generation, old.spec.disk)
         networks.touch({port.network_id for port in networks.rows_of(self.uuid)})  # DHCP gives out its host name
         if (bus := InstanceRow.known("uuid", self.uuid).spec.devices.disk_bus) != old.spec.devices.disk_bus:
-            VolumeAttachmentRow.change({"server_id": self.uuid}, bus=bus)
+            VolumeAttachmentRow.change({"server_id": self.uuid, "is_cdrom": False}, bus=bus)
         mappings.record_paths(self.uuid)
         if self.state.reimage:
             exports.withdraw_of_server(self.uuid)

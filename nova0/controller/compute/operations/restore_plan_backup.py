@@ -62,7 +62,7 @@ class RestorePlanBackup(InPlaceRestore[RestorePlanBackupState]):
             properties = root.volume["image_properties"] if isinstance(root, VolumeBackupRow) else root.image_properties
             if properties.get("image_id") != spec.image_properties.get("image_id"):
                 offered = HostRow.known("host", row.host).state.get("hardware", {}).get("devices", ())
-                wanted = devices.requested(spec.flavor, properties).on_host(tuple(offered))
+                wanted = devices.requested(spec.flavor, properties, spec.block_devices).on_host(tuple(offered))
                 spec = replace(spec, root_volume=life.root_with(properties, context), devices=wanted)
         return cls.data_for(row, spec, None)
 

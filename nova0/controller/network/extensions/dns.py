@@ -171,7 +171,7 @@ class Names:
 
 def of_ports(ports: list[PortRow]) -> dict[str, tuple[str, ...]]:
     """port id -> its names; for a page of ports."""
-    servers = {port.id: port.device_id for port in ports if port.device_owner.startswith("compute:")}
+    servers = {port.id: port.device_id for port in ports if port.server_id}
     known = hostnames(servers.values())
     named = [(port, name) for port in ports if (name := known.get(servers.get(port.id, ""), "")) or port.dns_name]
     ids = list({port.network_id for port, _ in named})

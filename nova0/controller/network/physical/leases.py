@@ -30,7 +30,7 @@ def record(host: str, port_id: str, address: str) -> tuple[list[str], list[str]]
     for row in changed:
         PortRow.change({"id": row.id}, revision=row.revision + 1, updated_at=now())
     floating.follow([row.id for row in changed])
-    servers = [row.device_id for row in changed if row.device_owner.startswith("compute:")]
+    servers = [row.device_id for row in changed if row.server_id]
     return revision.ports_changed(changed), servers
 
 

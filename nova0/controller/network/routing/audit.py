@@ -24,7 +24,8 @@ _FAULTS = {  # what is said of each row -> the statement that finds them
         "SELECT ip_address, port_id FROM fixed_address WHERE port_id NOT IN (SELECT id FROM port)"
     ),
     "leaked: {} is allocated to port {} of server {}, which no longer exists": (
-        f"{_HELD} (made_by_us OR substr(device_owner, 1, 8) = 'compute:') AND device_owner != '{BALANCER}' "
+        f"{_HELD} (made_by_us OR substr(device_owner, 1, 8) = 'compute:' AND device_id != '') "
+        f"AND device_owner != '{BALANCER}' "
         "AND NOT EXISTS (SELECT 1 FROM instance WHERE uuid = device_id AND deleted_at IS NULL)"
     ),
     "leaked: {} is allocated to port {} of floating IP {}, which no longer exists or does not use it": (

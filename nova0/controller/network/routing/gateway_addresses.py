@@ -44,7 +44,9 @@ def replace(port: PortRow, fixed: list[dict[str, str]]) -> None:
     """
     before = {one.subnet_id: {"ip_address": one.ip} for one in router_ports.held_by(port.id)}
     addresses.give_back([port.id])
-    allocation.give_addresses(port, [before.get(one.get("subnet_id", ""), {}) | one for one in fixed])
+    named = {one.get("ip_address") for one in fixed}
+    before = {subnet: one for subnet, one in before.items() if one["ip_address"] not in named}
+    allocation.give_addresses(port, [before.pop(one.get("subnet_id", ""), {}) | one for one in fixed])
     versions = [one.interface.version for one in router_ports.held_by(port.id)]
     if len(set(versions)) < len(versions):
         message = "external_fixed_ips: nova0 supports only one gateway address per IP version."

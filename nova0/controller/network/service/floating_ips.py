@@ -9,9 +9,9 @@ from msgspec import UNSET, UnsetType
 from nova0.controller import errors
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
-from nova0.controller.network import quotas, resources
+from nova0.controller.network import addresses, quotas, resources
 from nova0.controller.network.extensions import dns
-from nova0.controller.network.routing import changes, external, floating
+from nova0.controller.network.routing import changes, external, floating, router_ports
 from nova0.controller.network.routing.tables import FloatingIpRow, ForwardingRow
 from nova0.controller.network.service import access, networks
 from nova0.controller.network.service.arguments import Precondition, Spec, or_default, unconditional
@@ -68,19 +68,33 @@ def create(caller: Caller, spec: FloatingIpSpec) -> FloatingIp:
 
 
 def _insert(caller: Caller, spec: FloatingIpSpec) -> FloatingIpRow:
-    if spec.floating_ip_address and not caller.context.is_admin:
-        raise errors.Forbidden("floating_ip_address: only an admin may set it.", "PolicyNotAuthorized")
     project_id, network = (
         access.owner(caller, spec.project_id, spec.tenant_id),
         networks.find(caller, spec.floating_network_id),
     )
     external.check_open(network, caller.context, "floatingip")
+    if spec.floating_ip_address and not caller.context.is_admin:
+        _check_members_address(network, spec.floating_ip_address)
     quotas.check(resources.FLOATING_IP, project_id)
     name = dns.checked_floating_name(spec.dns_name or "", spec.dns_domain or "")
     row = floating.make(network.id, spec.subnet_id, spec.floating_ip_address, project_id=project_id, **name)
     _apply(caller, row, spec)
     row.save()
     return row
+
+
+def _check_members_address(network: NetworkRow, address: str) -> None:
+    if not network.members_choose_addresses:
+        raise errors.Forbidden(
+            "floating_ip_address: only an admin may set it. An admin can create the floating IP in your project, or "
+            "let members choose LAN addresses with `nova0 network lan --members-choose`.",
+            "PolicyNotAuthorized",
+        )
+    if not addresses.in_pools(
+        addresses.subnet_for(address, router_ports.ipv4_subnets(network.id), network.id), address
+    ):
+        message = f"floating_ip_address: {address} is outside the allocation pools, so only an admin may choose it."
+        raise errors.Forbidden(message, "PolicyNotAuthorized")
 
 
 @service_call("network PUT /floatingips/{id}", needs="member", resource="floating_ip")
@@ -123,10 +137,10 @@ def delete(caller: Caller, id: str, *, precondition: Precondition = unconditiona
     _update_metadata(caller, caller.store.write(transaction))
 
 
-def _update_metadata(caller: Caller, *addresses: FloatingIp) -> None:
+def _update_metadata(caller: Caller, *changed: FloatingIp) -> None:
     """Refresh the metadata of the affected servers, which includes their floating IP."""
-    ports = [one.port for one in addresses if one.port]
-    for server in {port.device_id for port in ports if port.device_owner.startswith("compute:")}:
+    ports = [one.port for one in changed if one.port]
+    for server in {port.device_id for port in ports if port.server_id}:
         caller.services.guests.update_metadata(server)
 
 

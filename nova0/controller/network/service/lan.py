@@ -42,10 +42,20 @@ def status(caller: Caller) -> Status:
 
 @service_call("compute POST /lan", needs="admin", resource="network")
 def set_up(
-    caller: Caller, *, first: str | None = None, last: str | None = None, dhcp: bool = False, cidr: str | None = None
+    caller: Caller,
+    *,
+    first: str | None = None,
+    last: str | None = None,
+    dhcp: bool = False,
+    cidr: str | None = None,
+    members_choose: bool | None = None,
 ) -> None:
-    """Create the LAN's network. If it already has an address range in the same subnet, replace that range."""
-    if (first or last) if dhcp else not (first and last):
+    """Create the LAN's network. If it already has an address range in the same subnet, replace that range.
+
+    `members_choose` says whether members may choose the address of a floating IP. It can also be changed alone.
+    """
+    keeps_addresses = members_choose is not None and not (first or last or dhcp or cidr)
+    if (first or last) if dhcp else not ((first and last) or keeps_addresses):
         raise BadRequest("first: specify either the first and the last address, or dhcp.")
     try:
         given = IPv4Network(cidr, strict=False) if cidr else None
@@ -56,10 +66,15 @@ def set_up(
         existing = lan.find(caller.project_id)
         if first and last:
             _set_range(caller, existing, _address("first", first), _address("last", last), given)
-        elif existing is None:
-            _create_bridged(caller, given)
-        elif not existing.uses_dhcp or (given and str(given) not in [one.cidr for one in existing.subnets]):
-            raise _other_lan(existing)
+        elif dhcp:
+            if existing is None:
+                _create_bridged(caller, given)
+            elif not existing.uses_dhcp or (given and str(given) not in [one.cidr for one in existing.subnets]):
+                raise _other_lan(existing)
+        if members_choose is not None:
+            if (found := required(caller.project_id)).uses_dhcp and members_choose:
+                raise BadRequest("members_choose: the LAN's DHCP server assigns the addresses. Reserve one there.")
+            NetworkRow.change({"id": found.network.id}, members_choose_addresses=members_choose)
 
     caller.store.write(transaction)
 

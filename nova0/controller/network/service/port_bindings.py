@@ -95,7 +95,7 @@ def _find(caller: Caller, id: str, host: str) -> Binding:
 def _idle_server(caller: Caller, id: str) -> InstanceRow:
     """Return the port's server. Raise Conflict if it is busy or migrating."""
     port = access.find(caller, PortRow, id, "Port")
-    server = InstanceRow.one("uuid", port.device_id) if port.device_owner.startswith("compute:") else None
+    server = InstanceRow.one("uuid", port.device_id) if port.server_id else None
     if server is None:
         raise errors.BadRequest(f"Bad port request: Invalid port {id}. Only server ports have bindings.")
     if not server.host or server_actions.unfinished(server.uuid) or instances.unconfirmed_migration(server.uuid):

@@ -11,6 +11,7 @@ from nova0.controller.db.network_tables import NetworkRow, PortRow, SecurityGrou
 from nova0.controller.network import bindings, gateway_ports
 from nova0.controller.network.groups import check_alike, default_group
 from nova0.controller.network.physical import segments
+from nova0.controller.network.service.arguments import or_default
 from nova0.controller.network.service.port_specs import PortChanges
 
 
@@ -25,8 +26,15 @@ def check_device(spec: PortChanges, row: PortRow | None = None) -> None:
     owner, device = spec.device_owner or "", spec.device_id or ""
     if row is not None and (owner, device) == (row.device_owner, row.device_id):
         return
-    if owner.startswith(("compute:", "network:")) and (row is None or owner != row.device_owner):
+    if owner.startswith("network:") and (row is None or owner != row.device_owner):
         raise errors.Forbidden(f"device_owner: {owner} is reserved for internal use.", "PolicyNotAuthorized")
+    result = PortRow(
+        device_owner=or_default(spec.device_owner, row.device_owner if row else ""),
+        device_id=or_default(spec.device_id, row.device_id if row else ""),
+    )
+    if result.server_id and not (row and row.server_id):
+        message = f"device_owner: only the Compute API can set {result.device_owner} together with a device_id."
+        raise errors.Forbidden(message, "PolicyNotAuthorized")
     kept = row is not None and device == row.device_id
     if device and not kept and InstanceRow.one("uuid", device) is not None:
         raise errors.BadRequest(f"device_id: {device} is a server. Use the Compute API to attach a port to it.")
@@ -78,7 +86,7 @@ def free_mac(network_id: str, mac: str) -> str:
 
 def check_attached(row: PortRow, spec: PortChanges) -> None:
     """Refuse changes that are not possible while a server uses the port."""
-    if not row.device_owner.startswith("compute:"):
+    if not row.server_id:
         return
     for key, current in (
         ("device_id", row.device_id),

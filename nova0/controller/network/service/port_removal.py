@@ -56,7 +56,7 @@ def delete(caller: Caller, id: str, *, precondition: Precondition = unconditiona
 
 
 def _is_attached(row: PortRow | None) -> bool:
-    return row is not None and bool(row.device_id) and row.device_owner.startswith("compute:")
+    return row is not None and bool(row.server_id)
 
 
 def _in_use(row: PortRow, why: str) -> errors.ApiError:

@@ -154,7 +154,7 @@ def update(caller: Caller, id: str, spec: PortChanges, *, precondition: Precondi
 
     affected, [changed] = caller.store.write(transaction)
     notify_hosts(caller, affected)
-    if spec.given(*_IN_METADATA) and changed.row.device_owner.startswith("compute:"):
+    if spec.given(*_IN_METADATA) and changed.row.server_id:
         caller.services.guests.update_metadata(changed.row.device_id)
     return changed
 
@@ -190,7 +190,7 @@ def _apply(caller: Caller, row: PortRow, spec: PortChanges) -> None:
         row.mac_address = port_checks.free_mac(row.network_id, mac)
     if spec.profile is not None:
         row.binding_profile = spec.profile
-    if spec.host is not None and caller.context.is_admin and not row.device_owner.startswith("compute:"):
+    if spec.host is not None and caller.context.is_admin and not row.server_id:
         row.named_host = spec.host
     groups = or_default(spec.security_groups, row.security_groups)
     row.security_groups = port_checks.groups_for(caller, row.project_id, groups, row.port_security_enabled)

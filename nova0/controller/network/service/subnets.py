@@ -166,7 +166,7 @@ def delete(caller: Caller, id: str, *, precondition: Precondition = unconditiona
 
 def _notify(caller: Caller, network_ids: list[str], readdressed: list[PortRow]) -> None:
     notify_hosts(caller, network_ids)
-    servers = {port.device_id for port in readdressed if port.device_owner.startswith("compute:")}
+    servers = {port.device_id for port in readdressed if port.server_id}
     if servers:
         caller.services.guests.update_metadata(*servers)  # The metadata includes the addresses.
 

@@ -112,7 +112,12 @@ def release(row: VolumeBackupRow) -> None:
 
 
 def restore_new(
-    row: VolumeBackupRow, context: RequestContext, *, hints: dict[str, Any] | None = None, **wanted: Any
+    row: VolumeBackupRow,
+    context: RequestContext,
+    *,
+    status: str = RESTORING,
+    hints: dict[str, Any] | None = None,
+    **wanted: Any,
 ) -> VolumeRow:
     """Into a new volume of the caller's project; `wanted` as for `volumes.record`. Unless one is named it has the type
     that the backup's volume had, where the project may still use that."""
@@ -127,7 +132,7 @@ def restore_new(
     types.refuse_other_encryption(types.of(volume.type_id), row.key_id)
     keys.release(volume.key_id)
     work.change(volume, key_id=keys.share(row.key_id))
-    _begin(row, volume, context, is_new=True, hints=hints or {})
+    _begin(row, volume, context, status, is_new=True, hints=hints or {})
     return volume
 
 
@@ -152,11 +157,13 @@ def restore_with_server(row: VolumeBackupRow, volume: VolumeRow, server_id: str,
     _begin(row, volume, context, is_new=False, status_before=volume.status, server_id=server_id)
 
 
-def _begin(row: VolumeBackupRow, volume: VolumeRow, context: RequestContext, **data: Any) -> None:
+def _begin(
+    row: VolumeBackupRow, volume: VolumeRow, context: RequestContext, status: str = RESTORING, **data: Any
+) -> None:
     if volume.size_gb < row.size_gb:
         raise BadRequest(
             f"Invalid volume: Volume size {volume.size_gb}GB is too small to restore a backup of {row.size_gb}GB."
         )
     work.change(row, status="restoring")
-    work.change(volume, status=RESTORING)
+    work.change(volume, status=status)
     work.begin("backup.restore", volume, context, notified=row, backup_id=row.id, copy=new_id(), **data)

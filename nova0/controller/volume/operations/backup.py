@@ -234,7 +234,7 @@ class RestoreBackup(OfBackup[RestoreBackupState]):
     action = "restore backup"
     steps = ("order", "close", "assemble", "act", "clean")
     undo: ClassVar[dict[str, str]] = {"assemble": "drop"}
-    during = (backups.RESTORING,)
+    during = (backups.RESTORING, "creating")
     overwrites = True
 
     def order(self) -> Done:

@@ -7,7 +7,7 @@ from typing import Any
 
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import BadRequest
-from nova0.controller.servers import preconditions
+from nova0.controller.servers import block_devices, preconditions
 from nova0.controller.volume.servers import mappings
 from nova0.objects import fields
 from nova0.objects.flavor import Flavor
@@ -43,6 +43,8 @@ def of_boot(devices: list[dict[str, Any]], flavor: Flavor) -> tuple[BlankDisk, .
     if flavor.swap_mb and not swap:
         swap = [{"guest_format": "swap"}]
     _check_hosts(flavor)
+    if any(one["guest_format"] == "xfs" for one in ephemeral):
+        preconditions.all_hosts_have(block_devices.SERVICE_VERSION, "A blank disk with XFS")
     return tuple(
         BlankDisk(
             device=device,

@@ -11,7 +11,7 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.image import boot_image
-from nova0.controller.servers import preconditions
+from nova0.controller.servers import block_devices, preconditions
 from nova0.controller.volume import attachments, snapshots, volumes, work
 from nova0.controller.volume.servers import mappings
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow, VolumeSnapshotRow
@@ -94,6 +94,9 @@ def reserve_all(
             "tag": device.get("tag"),
             "delete_on_termination": device["delete_on_termination"],
         }
+        if block_devices.is_cdrom(device):
+            preconditions.all_hosts_have(block_devices.SERVICE_VERSION, "A volume as a CD")
+            columns |= {"is_cdrom": True, "read_only": True, "bus": device.get("disk_bus", "ide")}
         try:
             if device["source_type"] == "volume":
                 reserve(volumes.get(device["uuid"], context), uuid, multiattach=multiattach, **columns)

@@ -60,6 +60,8 @@ def take(
                 "delete_on_termination": one.delete_on_termination,
                 "tag": one.tag,
             }
+            if one.is_cdrom or (one.boot_index is not None and one.bus != "virtio"):
+                defaults |= {"disk_bus": one.bus, "device_type": "cdrom" if one.is_cdrom else "disk"}
         listed.append(defaults | given)
     return ids, {block_devices.PROPERTY: json.dumps(listed), "bdm_v2": "True", "root_device_name": "/dev/vda"}
 

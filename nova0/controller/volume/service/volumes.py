@@ -42,7 +42,7 @@ def create(
     if backup_id and (image or snapshot_id or source_volume_id):
         raise BadRequest("Invalid input received: backup_id cannot be combined with another source.")
     backup = backups.get(backup_id, caller.context) if backup_id else None
-    return (partial(backups.restore_new, backup) if backup else volumes.create)(
+    return (partial(backups.restore_new, backup, status="creating") if backup else volumes.create)(
         caller.context,
         size_gb=size_gb,
         name=name,

@@ -206,12 +206,16 @@ def _devices(
     usual = "ide" if has_ide else "sata" if capabilities.arch == "x86_64" else "virtio"
     wanted = instance.devices
     _add_disks(devices, instance, disks, _word(properties, "hw_cdrom_bus", usual).lower())
+    cd_volumes = devices.findall("disk[@type='network'][@device='cdrom']/target")
+    for target in cd_volumes:
+        if target.get("bus") in ("ide", "virtio"):
+            target.set("bus", "scsi" if usual == "virtio" else usual)
     buses = {target.get("bus") for target in devices.iterfind("disk/target")}
     has_usb_input = wanted.windows or wanted.keyboard
     ET.SubElement(devices, "controller", type="usb", model="qemu-xhci" if "usb" in buses or has_usb_input else "none")
-    if wanted.scsi_model or ("scsi" in buses and (_is_stable_rescue(instance) or instance.drive)):
+    if wanted.scsi_model or ("scsi" in buses and (_is_stable_rescue(instance) or instance.drive or cd_volumes)):
         ET.SubElement(devices, "controller", type="scsi", model=wanted.scsi_model or "virtio-scsi")
-    for disk in devices.findall("disk") if wanted.disk_bus != "virtio" else ():
+    for disk in devices.findall("disk") if wanted.disk_bus != "virtio" or cd_volumes else ():
         platform_xml.add_drive_address(disk, devices)
     if wanted.tpm_version:
         devices.append(platform_xml.tpm(wanted))
@@ -262,7 +266,7 @@ def _is_stable_rescue(instance: Instance) -> bool:
 
 
 def _disks_say_order(instance: Instance) -> bool:
-    others = any(volume.boot_index for volume in instance.volumes) and not instance.rescue
+    others = any(volume.boot_index or volume.is_cdrom for volume in instance.volumes) and not instance.rescue
     return bool(_is_stable_rescue(instance) or instance.drive or others)
 
 
@@ -311,7 +315,7 @@ def _add_disks(devices: ET.Element, instance: Instance, disks: GuestDisks, cdrom
 def volume_disk(volume: AttachedVolume, source: VolumeSource, devices: ET.Element) -> ET.Element:
     """Under its own name, unless a disk among `devices` has that. Any error pauses the guest: a connector passes on no
     more than that a write failed, and one that has died is started again."""
-    disk = ET.Element("disk", type="network", device="disk")
+    disk = ET.Element("disk", type="network", device="cdrom" if volume.is_cdrom else "disk")
     ET.SubElement(disk, "driver", name="qemu", type="raw", cache="none", error_policy="stop", discard="unmap")
     disk.append(volume_source(volume.attachment_id, source))
     ET.SubElement(disk, "target", dev=_own_name(volume.device, devices), bus=volume.bus)

@@ -1,0 +1,2 @@
+ALTER TABLE "volume_attachment" ADD COLUMN "is_cdrom" BOOLEAN NOT NULL DEFAULT FALSE;
+ALTER TABLE "network" ADD COLUMN "members_choose_addresses" BOOLEAN NOT NULL DEFAULT FALSE;
