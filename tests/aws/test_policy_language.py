@@ -11,6 +11,7 @@ from tests.aws.clouds import policy
 
 pytestmark = [pytest.mark.quick, pytest.mark.once]
 GET = {"Action": "s3:GetObject", "Resource": "arn:aws:s3:::b/*"}
+VIA_SERVICE = {"Resource": "*", "Condition": {"StringEquals": {"kms:ViaService": "s3.us-east-1.amazonaws.com"}}}
 READER = RequestContext(request_id="", user_id="u", user_name="reader", project_id="p", roles=frozenset({"reader"}))
 
 
@@ -39,6 +40,13 @@ def decide(role=(), bucket=(), action="s3:GetObject", owner="p", keys=None):
         (policy(GET | {"Condition": {"BinaryEquals": {"aws:Referer": "a"}}}), "operator BinaryEquals"),
         (policy(GET | {"Condition": {"IpAddress": {"aws:SourceIp": "a"}}}), "invalid for the operator"),
         (policy(GET).replace('"Effect"', '"Effect": "Deny", "Effect"'), "appears twice"),
+        *(
+            (policy(VIA_SERVICE | {"Effect": "Deny", "Action": ["kms:Decrypt", served]}), "key kms:ViaService")
+            for served in ("*", "S3:Get*", "ec2:RunInstances", "ssm:*Parameters")
+        ),
+        (policy(VIA_SERVICE | {"NotAction": "ssm:*"}), "key kms:ViaService"),
+        (policy(VIA_SERVICE | {"Action": "kms:*"}).replace("Equals", "Equal"), "operator StringEqual"),
+        (policy({"Action": "kms:*", "Resource": "key"}), "or an ARN"),
         (policy(), "Statement is missing"),
         ("\ufeff" + policy(GET), "byte order mark"),
         (policy(GET) + " " * document.MAX_BYTES, "at most"),
@@ -82,6 +90,22 @@ def test_a_role_needs_its_own_allow_and_no_deny_for_itself_or_its_sponsors(monke
     assert decide([GET, deny]).denied and decide([GET | {"Action": "s3:PutObject"}], [public]).denied
     assert decide([GET], [public], owner="other").denied
     assert decide([GET], [deny | {"Principal": {"AWS": user_arn("p", "reader")}}]).denied
+
+
+def test_statements_for_absent_services_are_accepted_and_grant_nothing():
+    absent = [
+        VIA_SERVICE | {"Action": "kms:Decrypt"},
+        {"Action": "ssm:StartSession", "Resource": ["arn:aws:ec2:*:*:instance/*", "arn:aws:ssm:*:*:${aws:userid}"]},
+    ]
+    assert decide(absent).denied and not decide([*absent, GET]).denied
+
+
+def test_a_trust_policy_can_name_absent_services_beside_ec2():
+    ec2, ssm = ({"Action": "sts:*", "Principal": {"Service": f"{one}.amazonaws.com"}} for one in ("ec2", "ssm"))
+    assert document.trusts_instances(policy(ec2, ssm))
+    assert not document.trusts_instances(policy(ec2 | {"Action": "sts:TagSession"}, ssm))
+    with pytest.raises(document.PolicyError, match="Only instances"):
+        document.trusts_instances(policy(ec2, ssm | {"Effect": "Deny", "Principal": "*"}))
 
 
 def test_a_grant_to_an_account_does_not_let_its_readers_write():

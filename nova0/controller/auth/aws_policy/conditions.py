@@ -126,13 +126,19 @@ class Condition:
         return any(compare(actual, wanted) for wanted in self.values)
 
 
-def parse(written: str, key: str, texts: list[str]) -> Condition:
-    """Return the condition for an operator as a policy writes it. Raise PolicyError if it cannot be enforced."""
+def parse_operator(written: str) -> tuple[str, str, bool]:
+    """Return an operator's quantifier, its plain name, and whether it is negated. Raise PolicyError if unknown."""
     quantifier, _, name = written.removesuffix("IfExists").rpartition(":")
     if is_negated := bool(_NEGATED.fullmatch(name)):
         name = name.replace("Not", "", 1)
     if name not in _OPERATORS or quantifier not in ("", "ForAllValues", "ForAnyValue") or name == "Null" != written:
         raise PolicyError(f"nova0 does not support the condition operator {written}.")
+    return quantifier, name, is_negated
+
+
+def parse(written: str, key: str, texts: list[str]) -> Condition:
+    """Return the condition for an operator as a policy writes it. Raise PolicyError if it cannot be enforced."""
+    quantifier, name, is_negated = parse_operator(written)
     if "".join(key.lower().partition("/")[:2]) not in GLOBAL_KEYS | s3_keys.KEYS:
         raise PolicyError(f"nova0 does not support the condition key {key}.")
     try:

@@ -18,6 +18,8 @@ MAX_BYTES = 20 << 10
 EVERYONE = "*"
 EC2_SERVICE = "ec2.amazonaws.com"
 _COMMON = {"Sid", "Effect", "Action", "NotAction", "Resource", "NotResource", "Condition"}
+_SERVED_PREFIXES = ("*", "ec2:", "iam:", "s3:", "sts:")
+_SERVED_SSM_ACTIONS = ("ssm:getparameter", "ssm:getparameters")
 _PRINCIPALS = {
     "AWS": r"\*|[0-9]{12}|arn:aws:iam::[0-9]{12}:(root|(user|role)/[^*?]+)|arn:aws:sts::[0-9]{12}:assumed-role/[^*?]+",
     "Service": r"[a-z0-9.-]+\.amazonaws\.com",
@@ -75,19 +77,27 @@ class Policy:
 @lru_cache(maxsize=128)
 def parse(text: str, *, bucket: str = "") -> Policy:
     """Parse the policy of a bucket or, without `bucket`, of a role. Raise PolicyError if it cannot be enforced."""
-    return Policy(
-        [_statement(one, bucket) for one in _statements(text, _COMMON | {"Principal"} if bucket else _COMMON)]
-    )
+    statements = []
+    for one in _statements(text, _COMMON | {"Principal"} if bucket else _COMMON):
+        if bucket or _can_apply(one):
+            statements.append(_statement(one, bucket))
+        else:
+            _check_syntax(one)
+    return Policy(statements)
 
 
 def trusts_instances(text: str) -> bool:
-    """Return whether a trust policy lets EC2 assume its role. Raise PolicyError if it names another principal."""
-    effects = set()
+    """Return whether a trust policy lets EC2 assume its role. Raise PolicyError if it is not meant for EC2.
+
+    It can name further services, which nova0 lacks and which therefore never assume the role.
+    """
+    effects, principals = set(), set[str]()
     for one in _statements(text, {"Sid", "Effect", "Action", "Principal"}):
-        if _principals(one) != {EC2_SERVICE}:
-            raise PolicyError(f"Only instances can assume a role, so the principal must be the service {EC2_SERVICE}.")
-        if _actions(one, "sts:").match("sts:assumerole"):
+        principals |= (named := _principals(one))
+        if _actions(one, "sts:").match("sts:assumerole") and EC2_SERVICE in named:
             effects.add(one["Effect"])
+    if EC2_SERVICE not in principals or not all(re.fullmatch(_PRINCIPALS["Service"], one) for one in principals):
+        raise PolicyError(f"Only instances can assume a role, so the principal must be the service {EC2_SERVICE}.")
     return effects == {"Allow"}
 
 
@@ -110,6 +120,24 @@ def _statements(text: str, elements: Collection[str]) -> list[dict[str, Any]]:
     if any(one.get("Effect") not in ("Allow", "Deny") for one in statements):
         raise PolicyError("The Effect of each statement must be Allow or Deny.")
     return statements
+
+
+def _can_apply(statement: dict[str, Any]) -> bool:
+    """Return whether a role's statement can cover a request that nova0 serves."""
+    actions, (names, is_negated) = _actions(statement, ""), _either(statement, "Action")
+    is_served = any(name.lower().startswith(_SERVED_PREFIXES) for name in names)
+    return is_negated or is_served or any(map(actions.match, _SERVED_SSM_ACTIONS))
+
+
+def _check_syntax(statement: dict[str, Any]) -> None:
+    """Validate a statement that never applies. It can have any ARN, condition key and policy variable."""
+    for resource in _either(statement, "Resource", allows_variables=True)[0]:
+        if resource != "*" and not resource.startswith("arn:"):
+            raise PolicyError(f'The resource {resource} must be "*" or an ARN.')
+    for operator, keys in _object(statement.get("Condition", {}), "Condition").items():
+        conditions.parse_operator(operator)
+        for key, values in _object(keys, operator).items():
+            _texts(values, key, allows_variables=True)
 
 
 def _statement(given: dict[str, Any], bucket: str) -> Statement:
@@ -158,19 +186,19 @@ def _principals(statement: dict[str, Any]) -> frozenset[str]:
     return frozenset(found)
 
 
-def _either(statement: dict[str, Any], name: str) -> tuple[list[str], bool]:
+def _either(statement: dict[str, Any], name: str, *, allows_variables: bool = False) -> tuple[list[str], bool]:
     """Return the values of an element or of its negation, and whether it is the negation."""
     if (is_negated := f"Not{name}" in statement) == (name in statement):
         raise PolicyError(f"Each statement needs either {name} or Not{name}.")
-    return _texts(statement[f"Not{name}" if is_negated else name], name), is_negated
+    return _texts(statement[f"Not{name}" if is_negated else name], name, allows_variables=allows_variables), is_negated
 
 
-def _texts(value: Any, name: str) -> list[str]:
+def _texts(value: Any, name: str, *, allows_variables: bool = False) -> list[str]:
     values = value if isinstance(value, list) else [value]
     if not values or not all(isinstance(one, str | bool) for one in values):
         raise PolicyError(f"{name} must be a string or a list of at least one string.")
     texts = [one if isinstance(one, str) else json.dumps(one) for one in values]
-    if any("${" in one for one in texts):
+    if not allows_variables and any("${" in one for one in texts):
         raise PolicyError(f"nova0 does not support policy variables, which {name} contains.")
     return texts
 
