@@ -79,7 +79,7 @@ class Cors(Document):
     rule: Annotated[list[CorsRule], Meta(max_length=100)] = field(name="CORSRule")
 
 
-class Tag(Document):
+class Tag(Document, omit_defaults=False):
     key: str
     value: str = ""
 
