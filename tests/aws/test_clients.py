@@ -96,7 +96,7 @@ def test_ansible(account, shell):
     shell(directory, f"ANSIBLE_PIPELINING=1 ansible-playbook {options} {programs.JOURNEYS / 'ansible.yml'}")
     [[instance]] = [one["Instances"] for one in account.ec2.describe_instances()["Reservations"]]
     assert instance["PublicIpAddress"].startswith("203.0.113.")
-    assert [one["DeviceName"] for one in instance["BlockDeviceMappings"]] == ["/dev/sdf"]
+    assert [one["DeviceName"] for one in instance["BlockDeviceMappings"]] == ["/dev/vda", "/dev/sdf"]
     assert account.s3.get_object(Bucket="from-ansible", Key="page")["Body"].read() == b"hello"
 
 
