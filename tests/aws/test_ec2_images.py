@@ -85,7 +85,7 @@ def test_the_mappings_of_a_launch_change_only_what_they_give(account, root):
     changes = [mapping("/dev/sdb", VolumeSize=3), without("/dev/sdf"), without("/dev/sdz")]
     changes += [mapping("sdg", DeleteOnTermination=False), mapping("/dev/sda1", VolumeSize=12)]
     assert disks_of_instance(account, running(account, *changes, ImageId=image)) == [
-        (ROOT, disks[ROOT].get("SnapshotId", ""), 12, "standard", True),
+        ("/dev/sda1", disks[ROOT].get("SnapshotId", ""), 12, "standard", True),
         ("/dev/sdg", disks["/dev/sdg"]["SnapshotId"], 1, "gp3", False),
         ("/dev/sdb", "", 3, "standard", True),
     ]
@@ -134,7 +134,7 @@ def test_a_snapshot_is_kept_until_its_last_image_is_deregistered(account):
     registered = ec2.register_image(Name="root", RootDeviceName="/dev/xvda", BlockDeviceMappings=listed)["ImageId"]
     assert disks_of_image(account, copy) == disks
     assert disks_of_image(account, registered) == {
-        ROOT: disks[ROOT] | {"VolumeType": "gp3", "Iops": 3000, "Throughput": 125}
+        "/dev/xvda": disks[ROOT] | {"VolumeType": "gp3", "Iops": 3000, "Throughput": 125}
     }
     with pytest.raises(Exception, match=rf"InvalidSnapshot\.InUse.*{created}, {copy}$"):
         ec2.delete_snapshot(SnapshotId=data)

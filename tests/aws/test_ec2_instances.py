@@ -81,7 +81,7 @@ def test_the_snapshot_of_a_root_disk_outlives_its_instance_and_becomes_volumes_a
     account.wait_for_volume(copy["VolumeId"], "available")
     mappings = [mapping("/dev/xvda", SnapshotId=snapshot, VolumeSize=9, VolumeType="gp3")]
     image = ec2.register_image(Name="again", RootDeviceName="/dev/xvda", BlockDeviceMappings=mappings)["ImageId"]
-    assert disks_of_image(account, image)[ROOT]["SnapshotId"] == snapshot
+    assert disks_of_image(account, image)["/dev/xvda"]["SnapshotId"] == snapshot
     assert disks_of_instance(account, running(account, mapping("/dev/sdf", SnapshotId=snapshot), ImageId=image)) == [
         (ROOT, snapshot, 9, "gp3", True),
         ("/dev/sdf", snapshot, 8, "standard", True),

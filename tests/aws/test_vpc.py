@@ -205,7 +205,7 @@ def test_every_listed_zone_works_by_its_name_and_by_its_id(ec2):
     assert {one["Location"] for one in offered["InstanceTypeOfferings"]} == dict(zones).keys()
     small = where("burstable-performance-supported", "true") + where("memory-info.size-in-mib", "512")
     types = ec2.describe_instance_types(Filters=small)["InstanceTypes"]
-    assert [one["InstanceType"] for one in types] == ["t2.nano", "t3.nano", "t3a.nano"]
+    assert [one["InstanceType"] for one in types] == ["t2.nano", "t3.nano", "t3a.nano", "t8i.nano"]
 
 
 def test_absent_kinds_of_resource_have_empty_lists(ec2):

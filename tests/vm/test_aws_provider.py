@@ -65,6 +65,7 @@ def lab(switch, capability_cache, tiny_image):
 def test_apply_gives_a_working_server_and_destroy_leaves_nothing(lab, switch, tmp_path):
     lab.nova0("lab1", "network", "lan", "10.77.0.200-10.77.0.209")
     client = Client(lab, tmp_path)
+    shutil.copy(programs.JOURNEYS / "tutorial.tf", tmp_path)
     tofu = client.opentofu("web.tf")
     tofu("apply", "-auto-approve")
     outputs = json.loads((tmp_path / "terraform.tfstate").read_text())["outputs"]
@@ -84,7 +85,8 @@ def test_apply_gives_a_working_server_and_destroy_leaves_nothing(lab, switch, tm
     assert lab.servers() == {}
     assert [one["IsDefault"] for one in client.call("ec2", "describe_vpcs")["Vpcs"]] == [True]
     assert client.call("ec2", "describe_volumes")["Volumes"] == client.call("s3", "list_buckets")["Buckets"] == []
-    assert client.call("ec2", "describe_addresses")["Addresses"] == []
+    assert [one["AvailabilityZone"] for one in client.call("ec2", "describe_subnets")["Subnets"]] == ["nova"]
+    assert client.call("ec2", "describe_addresses")["Addresses"] == client.call("iam", "list_roles")["Roles"] == []
 
 
 @pytest.mark.covers("S400")

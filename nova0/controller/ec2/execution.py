@@ -61,6 +61,8 @@ def execute(caller: Caller, region: str, action: Action, parameters: Item) -> It
     needs = policy.CALLS.get(action.call, "member")
     authorized = caller.authorized(action.call, needs)
     _apply_role(caller, action, parameters)
+    if not all(one.get("Tags") for one in parameters.get("TagSpecifications", ())):
+        raise invalid("Tag specification must have at least one tag")
     # An account is one project, also for an administrator. Only publishing an image needs that role.
     if authorized.context.is_admin and action.name != "ModifyImageAttribute":
         authorized = replace(

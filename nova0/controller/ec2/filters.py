@@ -32,6 +32,10 @@ class Query:
     next_token: str = ""
     action: str = ""
 
+    def values(self, name: str) -> list[str]:
+        """Return the values of all filters that have this name."""
+        return [value for one in self.filters if one.get("Name") == name for value in one.get("Values", ())]
+
     def page(self, member: str, items: dict[str, Item], names: str = "", tags: str = "Tags") -> Item:
         """Return the response with the matching items, which are ordered by their keys.
 

@@ -12,7 +12,15 @@ from nova0.controller.errors import AwsError, Forbidden
 MIN_ROOT_GB = 8  # Amazon's images have a root disk of this size.
 _BURSTABLE = {"nano": 512, "micro": 1024, "small": 2048, "medium": 4096, "large": 8192}
 _SIZES = {"large": 2, "xlarge": 4, "2xlarge": 8, "4xlarge": 16}
-_FAMILIES = {2048: "c5 c5a c6a c6i c7a c7i", 4096: "m5 m5a m6a m6i m7a m7i", 8192: "r5 r5a r6a r6i r7a r7i"}
+_FAMILIES = {
+    1920: "c4",
+    2048: "c5 c5a c6a c6i c7a c7i c7i-flex c8a c8i c8i-flex",
+    4096: "m4 m5 m5a m6a m6i m7a m7i m7i-flex m8a m8i m8i-flex",
+    7808: "r4",
+    8192: "r5 r5a r6a r6i r7a r7i r8a r8i r8i-flex",
+}
+# These are the x86 types of AWS's free tier. Only older accounts get t2.micro, but many tutorials require it.
+FREE_TIER = ("t2.micro", "t3.micro", "t3.small", "t8i.micro", "t8i.small", "c7i-flex.large", "m7i-flex.large")
 # Each type has a number of vCPUs and its memory in MiB.
 TYPES = {
     f"{family}.{size}": (vcpus, vcpus * memory_mb)
@@ -23,6 +31,7 @@ TYPES = {
 for _family in ("t2", "t3", "t3a"):
     TYPES |= {f"{_family}.{size}": (1 if _family == "t2" and mb < 4096 else 2, mb) for size, mb in _BURSTABLE.items()}
     TYPES |= {f"{_family}.xlarge": (4, 16_384), f"{_family}.2xlarge": (8, 32_768)}
+TYPES |= {f"t8i.{size}": (2, mb) for size, mb in _BURSTABLE.items() if size != "large"}
 
 
 def sizes(account: Account) -> dict[str, tuple[int, int]]:

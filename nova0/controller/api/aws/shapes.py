@@ -20,6 +20,7 @@ from nova0.controller.numbers import signed
 MAX_DEPTH = 12
 MAX_TEXT = 1024
 MAX_LABEL = 255  # This limits names and descriptions, as in the OpenStack APIs.
+_IAM_TEXT = re.compile("[^\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\ufffe\uffff]{0,1000}")
 _MODEL = msgspec.json.decode(Path(__file__).with_name("model.json").read_bytes())
 _INPUTS: dict[str, dict[str, list[Any]]] = _MODEL["inputs"]
 _OUTPUTS: dict[str, dict[str, list[Any]]] = _MODEL["outputs"]
@@ -61,6 +62,8 @@ def _parse(shape: Any, node: Any, path: str) -> Any:
     members = _INPUTS[shape]
     for name in set(node) - members.keys():
         raise _unknown(f"{path}.{name}".lstrip("."))
+    if shape.startswith("query.") and "description" in members:  # IAM allows longer descriptions than EC2.
+        members = members | {"description": ["Description", "iam text"]}
     return {
         members[name][0]: _parse(members[name][1], node[name], f"{path}.{members[name][0]}".lstrip("."))
         for name in node
@@ -81,6 +84,10 @@ def _scalar(kind: str, text: str, path: str) -> Any:
             return base64.b64decode("".join(text.split()), validate=True)
         except ValueError:
             raise _invalid(path, "it must be base64") from None
+    if kind == "iam text":
+        if not _IAM_TEXT.fullmatch(text):
+            raise _invalid(path, "it can have at most 1000 characters, and no control characters but tabs and newlines")
+        return text
     limit = MAX_LABEL if path.endswith(("Name", "Description", "Description.Value")) else MAX_TEXT
     if not path.endswith(("UserData", "PolicyDocument")) and (len(text) > limit or _CONTROL.search(text)):
         raise _invalid(path, f"it can have at most {limit} characters, and no control characters")
@@ -92,7 +99,7 @@ def render(action: str, result: dict[str, Any]) -> str:
     if (shape := _MODEL["actions"][action][1]) is None:
         return "<return>true</return>"
     xml = _render(shape, result)
-    return xml if xml.isprintable() else _NOT_IN_XML.sub("?", xml)
+    return xml if xml.isprintable() else _NOT_IN_XML.sub("?", xml).replace("\r", "&#13;")
 
 
 def _render(shape: Any, value: Any) -> str:

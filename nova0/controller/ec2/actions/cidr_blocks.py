@@ -49,7 +49,7 @@ def associate_vpc_cidr_block(
         isolation.require_hosts("An IPv6 CIDR block")
         network_acls.allow_ipv6(account, vpc_id)
         security_groups.allow_ipv6(account, vpc_id)
-    return _vpc_result(account, vpc, cidr, "associated")
+    return _vpc_result(account, vpc, cidr, "associating")
 
 
 @action()
@@ -62,7 +62,7 @@ def disassociate_vpc_cidr_block(account: Account, association_id: str) -> Item:
         raise AwsError("OperationNotPermitted", f"The primary CIDR block of {vpc.id} cannot be disassociated.")
     if topology.overlaps(cidr, _subnet_ranges(account, vpc.id, topology.version_of(cidr))):
         raise AwsError("InvalidCidrBlock.InUse", f"The VPC {vpc.id} has a subnet within {cidr}.")
-    result = _vpc_result(account, vpc, cidr, "disassociated")
+    result = _vpc_result(account, vpc, cidr, "disassociating")
     account.save(vpc.id, blocks={one: pool for one, pool in vpc.data["blocks"].items() if one != cidr})
     return result
 
@@ -86,7 +86,7 @@ def associate_subnet_cidr_block(account: Account, subnet_id: str, ipv6_cidr_bloc
     [row] = subnets.create(account.caller, spec)
     routers.add_interface(account.caller, vpc.data["router"], subnet_id=row.id)
     account.save(subnet_id, ipv6=row.id)
-    return {"SubnetId": subnet_id, "Ipv6CidrBlockAssociation": describe(subnet_id, row.cidr)}
+    return {"SubnetId": subnet_id, "Ipv6CidrBlockAssociation": describe(subnet_id, row.cidr, "associating")}
 
 
 @action("network DELETE /subnets/{id}")
@@ -97,7 +97,7 @@ def disassociate_subnet_cidr_block(account: Account, association_id: str) -> Ite
                 raise invalid(f"Turn off AssignIpv6AddressOnCreation of {id} first.")
             route_tables.apply(account, vpc_of(account, id))  # This drops the routes to deleted interfaces.
             remove(account, row)
-            return {"SubnetId": id, "Ipv6CidrBlockAssociation": describe(id, row.cidr, "disassociated")}
+            return {"SubnetId": id, "Ipv6CidrBlockAssociation": describe(id, row.cidr, "disassociating")}
     raise AwsError("InvalidSubnetCidrBlockAssociationID.NotFound", f"The ID '{association_id}' does not exist")
 
 

@@ -111,19 +111,20 @@ def register_image(
         raise invalid("TpmSupport must be v2.0, and SriovNetSupport must be simple.")
     wanted |= {"hw_tpm_version": "2.0"} if tpm_support else {}
     wanted |= {images.ENA: str(ena_support), images.SRIOV: sriov_net_support}
+    root_name = root_device_name if root_device_name in image_mappings.ROOT_NAMES else None
     if image_location:
         bucket, _, key = image_location.removeprefix("s3://").removeprefix("/").partition("/")
         try:
             objects.get(account.caller, bucket, key)
         except AwsError as error:
             raise AwsError("InvalidManifest", f"{image_location} cannot be read: {error.message}") from None
-        return _create(account, wanted, partial(_object, bucket, key), tag_specifications)
+        return _create(account, wanted, partial(_object, bucket, key), tag_specifications, root_name=root_name)
     root, *others = _of_snapshots(account, block_device_mappings, root_device_name)
     if (copy := account.find(ROOT_SNAPSHOT, image_mappings.snapshot_of(root))) is None:
         wanted |= {"disk_format": "raw"} | _mapping_properties([root, *others])
-        return _create(account, wanted, _nothing, tag_specifications)
+        return _create(account, wanted, _nothing, tag_specifications, root_name=root_name)
     wanted = _attributes(copy) | wanted | {"min_disk": root["volume_size"]} | _mapping_properties(others)
-    return _create(account, wanted, partial(_image, copy), tag_specifications, root=root)
+    return _create(account, wanted, partial(_image, copy), tag_specifications, root=root, root_name=root_name)
 
 
 @action(_CREATE)

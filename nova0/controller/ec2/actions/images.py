@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from nova0.controller.auth.aws_policy.requester import account_id
@@ -12,9 +12,9 @@ from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.store import StoreUnavailable
-from nova0.controller.ec2 import image_mappings, instance_types, kinds, transaction
+from nova0.controller.ec2 import image_mappings, image_parameters, instance_types, kinds, transaction, vendor_images
 from nova0.controller.ec2.account import Account, Item, bad_combination, missing, unsupported
-from nova0.controller.ec2.actions import regions, snapshots, tags
+from nova0.controller.ec2.actions import snapshots, tags
 from nova0.controller.ec2.filters import Query
 from nova0.controller.ec2.kinds import IMAGE
 from nova0.controller.ec2.registry import action
@@ -23,7 +23,6 @@ from nova0.controller.formats.times import timestamp
 from nova0.controller.image.service import images as service
 from nova0.controller.servers import block_devices
 
-ROOT_DEVICE = image_mappings.ROOT_DEVICE
 PROVIDER = "amazon"  # Public images have this owner alias, so that the usual searches find them.
 IMPORT_START_S = 60  # An import that has not begun after this time was interrupted.
 _UPDATE = "image PATCH /images/{id}"
@@ -51,14 +50,38 @@ def describe_images(
     include_disabled: bool = False,
 ) -> Item:
     wanted, users = {account.id if one == "self" else one for one in owners}, set(executable_users)
-    items = {}
-    for id, row in account.select(IMAGE, image_ids).items():
-        item = _describe(account, id, row)
+
+    def is_listed(item: Item) -> bool:
         is_owned = not wanted or wanted & {item["OwnerId"], item["ImageOwnerAlias"]}
         is_executable = not users or users & {"self", account.id} or ("all" in users and item["Public"])
-        if is_owned and is_executable and (include_disabled or item["State"] != "disabled"):
-            items[id] = item
-    return query.page("Images", items, _FILTERS)
+        return bool(is_owned and is_executable and (include_disabled or item["State"] != "disabled"))
+
+    items = (_describe(account, id, row) for id, row in account.select(IMAGE, image_ids).items())
+    result = query.page("Images", {one["ImageId"]: one for one in items if is_listed(one)}, _FILTERS)
+    if result["Images"] or image_ids or query.next_token:
+        return result
+    published = _of_vendors(account, [*owners, *query.values("owner-id")], query.values("name"))
+    ordered = {f"{position:06}": one for position, one in enumerate(published) if is_listed(one)}
+    return {"Images": query.page("Images", ordered, _FILTERS)["Images"][:1]}
+
+
+def _of_vendors(account: Account, owners: list[str], patterns: list[str]) -> Iterator[Item]:
+    """Yield the images that the requested vendors' parameters select, once under each of the vendor's names."""
+    for family in vendor_images.requested(owners, patterns):
+        chosen = (image_parameters.choose(account, family.distribution, is_arm=one) for one in (False, True))
+        x86, arm = (_describe(account, *one) if one else None for one in chosen)
+        for name in family.names(patterns):
+            if item := arm if "arm64" in name else x86:
+                root, *others = item["BlockDeviceMappings"]
+                root = root | {"Ebs": root["Ebs"] | {"VolumeType": vendor_images.volume_type(name)}}
+                yield item | {
+                    "Name": name,
+                    "ImageLocation": f"{PROVIDER}/{name}",
+                    "OwnerId": family.owner,
+                    "ImageOwnerAlias": PROVIDER,
+                    "Public": True,
+                    "BlockDeviceMappings": [root, *others],
+                }
 
 
 @action("image DELETE /images/{id}")
@@ -157,16 +180,11 @@ def root_gb(row: ImageRow) -> int:
     return max(int(row.min_disk), math.ceil((row.virtual_size or row.size or 0) / 2**30), 1)
 
 
-def architecture(properties: dict[str, str]) -> str:
-    name = properties.get("hw_architecture") or properties.get("architecture") or "x86_64"
-    return regions.ARCHITECTURES.get(name, name)
-
-
 def platform(properties: dict[str, str]) -> Item:
     """Return the members that an image and its instances have in common."""
     is_windows = properties.get("os_type") == "windows"
     return {
-        "Architecture": architecture(properties),
+        "Architecture": image_parameters.architecture(properties),
         "BootMode": BOOT_MODES.get(properties.get("hw_firmware_type", "")),
         "Hypervisor": "xen",  # AWS reports this value for its KVM-based hypervisor too.
         "Platform": "windows" if is_windows else None,
@@ -206,7 +224,7 @@ def _unknown(attribute: str) -> AwsError:
 
 
 def _describe(account: Account, id: str, row: ImageRow) -> Item:
-    record, owner = account.record(id), account_id(row.owner or "")
+    record, owner, mappings = account.record(id), account_id(row.owner or ""), _mappings(account, id, row)
     state = {"active": "available", "deactivated": "disabled", "killed": "failed"}.get(row.status, "pending")
     failure = record.data.get("failure")
     if row.status == "queued" and record.data.get("importing") and record.created_at < now() - IMPORT_START_S:
@@ -230,8 +248,8 @@ def _describe(account: Account, id: str, row: ImageRow) -> Item:
         "KernelId": part_id(account, row.properties.get("kernel_id"), "aki"),
         "RamdiskId": part_id(account, row.properties.get("ramdisk_id"), "ari"),
         "RootDeviceType": "ebs",
-        "RootDeviceName": ROOT_DEVICE,
-        "BlockDeviceMappings": _mappings(account, id, row),
+        "RootDeviceName": mappings[0]["DeviceName"],
+        "BlockDeviceMappings": mappings,
         "Tags": tags.shown(account, id),
     }
 
@@ -243,7 +261,9 @@ def _mappings(account: Account, id: str, row: ImageRow) -> list[Item]:
         size_gb = max(root_gb(row), instance_types.MIN_ROOT_GB)
         root = {"boot_index": 0, "volume_size": size_gb, "delete_on_termination": True}
         listed.insert(0, root | image_mappings.local_root(account, id))
-    return [{"DeviceName": image_mappings.name_of(one), "Ebs": _ebs(account, one)} for one in listed]
+    items = [{"DeviceName": image_mappings.name_of(one), "Ebs": _ebs(account, one)} for one in listed]
+    items[0]["DeviceName"] = account.record(id).data.get("root_name") or image_mappings.ROOT_DEVICE
+    return items
 
 
 def _ebs(account: Account, mapping: Item) -> Item:

@@ -173,7 +173,10 @@ def _resize(account: Account, row: InstanceRow, name: str) -> None:
 
 
 def _update_mappings(account: Account, row: InstanceRow, mappings: Sequence[Item]) -> None:
-    attached = {volumes.device_name(account, row, one): one for one in attachments.of_server(require_local(row).uuid)}
+    attached = {
+        image_mappings.ROOT_DEVICE if one.boot_index == 0 else volumes.device_name(account, row, one): one
+        for one in attachments.of_server(require_local(row).uuid)
+    }
     for name, mapping in image_mappings.by_device(mappings, list(attached)).items():
         if "NoDevice" in mapping:
             raise unsupported("NoDevice for an existing instance: use DetachVolume")

@@ -39,7 +39,8 @@ def associate_iam_instance_profile(account: Account, instance_id: str, iam_insta
     if (driver := driver_support.driver_of(server)) and driver.port_kind == EXTERNAL:
         raise unsupported(f"instance profiles with the {driver.driver} driver, which has no metadata service")
     metadata_options.change(account, server, has_profile=True)
-    return {"IamInstanceProfileAssociation": _describe(attach(account, server, profile), server)}
+    row = attach(account, server, profile)
+    return {"IamInstanceProfileAssociation": _describe(row, server) | {"State": "associating"}}
 
 
 @action()
@@ -47,7 +48,7 @@ def disassociate_iam_instance_profile(account: Account, association_id: str) -> 
     row, server = account.get(_ASSOCIATION, association_id)
     associations.delete(row)
     metadata_options.change(account, server, has_profile=False)
-    return {"IamInstanceProfileAssociation": _describe(row, server) | {"State": "disassociated"}}
+    return {"IamInstanceProfileAssociation": _describe(row, server) | {"State": "disassociating"}}
 
 
 @action()

@@ -182,5 +182,5 @@ def _auto_recovery(row: InstanceRow) -> str:
 
 def _set_monitoring(account: Account, ids: list[str], is_enabled: bool) -> Item:
     rows = {id: change(account, id, {"Monitoring": is_enabled}) for id in ids}
-    items = [{"InstanceId": id, "Monitoring": shown(account, id, row)["Monitoring"]} for id, row in rows.items()]
+    items = [{"InstanceId": id, "Monitoring": {"State": "pending" if is_enabled else "disabling"}} for id in rows]
     return {"InstanceMonitorings": items}

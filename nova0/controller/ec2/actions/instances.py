@@ -270,7 +270,7 @@ def _describe(account: Account, id: str, row: InstanceRow, nics: list[Item], dis
         "MetadataOptions": metadata_options.describe(spec.metadata_options),
         "IamInstanceProfile": instance_profiles.shown(row),
         "RootDeviceType": "ebs",
-        "RootDeviceName": images.ROOT_DEVICE,
+        "RootDeviceName": volumes.root_device_name(account, row, disks),
         "BlockDeviceMappings": [
             {
                 "DeviceName": one["Device"],

@@ -67,7 +67,8 @@ def create_network_interface(
     [port] = ports.create(account.caller, spec)
     id = INTERFACE.id_of(port.row.id)
     tags.add_requested(account, id, tag_specifications)
-    return {"NetworkInterface": describe(account, [port.row])[id], "ClientToken": client_token or None}
+    item = describe(account, [port.row])[id] | {"Status": "pending"}
+    return {"NetworkInterface": item, "ClientToken": client_token or None}
 
 
 @action("network DELETE /ports/{id}")

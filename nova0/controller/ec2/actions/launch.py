@@ -92,13 +92,17 @@ def run_instances(
         "Ipv6Addresses": ipv6_addresses,
         **({} if ipv6_address_count is None else {"Ipv6AddressCount": ipv6_address_count}),
     }
-    nics = launch_interfaces.requested(account, network_interfaces or [single], security_groups)
+    placement = placement or {}
+    zone_name = volumes.zone_given(placement.get("AvailabilityZone"), placement.get("AvailabilityZoneId")) or ""
+    nics = launch_interfaces.requested(
+        account, network_interfaces or [single], security_groups, zones.name_of(account, zone_name)
+    )
     if max_count > 1 and any(
         one.port or any(map(one.wanted.get, ("PrivateIpAddress", "PrivateIpAddresses", "Ipv6Addresses")))
         for one in nics
     ):
         raise bad_combination("Several instances cannot share a network interface or a private address.")
-    zone = _zone(account, placement or {}, SUBNET.id_of(nics[0].subnet.id))
+    zone = _zone(account, zone_name, SUBNET.id_of(nics[0].subnet.id))
     wanted_tags = {
         kind: tags.requested(tag_specifications, kind, INSTANCE, VOLUME, INTERFACE)
         for kind in (INSTANCE, VOLUME, INTERFACE)
@@ -194,9 +198,8 @@ def _devices(image: ImageRow, disks: list[launch_disks.Disk]) -> tuple[str, list
     return image.id if image.properties.get(block_devices.PROPERTY) else root_image, devices
 
 
-def _zone(account: Account, placement: Item, subnet_id: str) -> tuple[str, str] | None:
+def _zone(account: Account, name: str, subnet_id: str) -> tuple[str, str] | None:
     """Return the requested name and the zone that it selects. A subnet that was created in a zone determines both."""
-    name = volumes.zone_given(placement.get("AvailabilityZone"), placement.get("AvailabilityZoneId"))
     zone = (name, zones.resolve(account, name)) if name else None
     of_subnet = account.record(subnet_id).data.get("zone")
     if zone and of_subnet and zone[1] != of_subnet[1]:

@@ -42,6 +42,8 @@ def merged(account: Account, image: ImageRow, root: Item, mappings: Sequence[Ite
         if "NoDevice" not in mapping:
             if disk.device["source_type"] == "blank" and "Ebs" not in mapping:
                 raise missing(f"Ebs or NoDevice for the device {disk.name}")
+            if mapping.get("DeviceName") in image_mappings.ROOT_NAMES:
+                disk = disk._replace(name=mapping["DeviceName"])
             disks.append(_changed(account, disk, mapping.get("Ebs", {})))
     if len(disks) > block_devices.MOST:
         raise bad_mapping(f"An instance can have at most {block_devices.MOST} volumes.")
@@ -68,7 +70,7 @@ def name_volumes(
         id = VOLUME.id_of(attachment.volume_id)
         volume_settings.save(account, id, account.get(VOLUME, id), disk.settings)
         account.save(id, zone=zone, snapshot=disk.snapshot_id)
-        if attachment.boot_index != 0 and disk.name:
+        if disk.name and (attachment.boot_index != 0 or disk.name != ROOT_DEVICE):
             names[attachment.id] = disk.name
     for attachment in attached:
         tags.add(account, VOLUME.id_of(attachment.volume_id), wanted_tags)

@@ -41,7 +41,7 @@ class Interface(NamedTuple):
     groups: list[str]
 
 
-def requested(account: Account, wanted: Sequence[Item], group_names: Sequence[str]) -> list[Interface]:
+def requested(account: Account, wanted: Sequence[Item], group_names: Sequence[str], zone: str) -> list[Interface]:
     """Validate the requested interfaces, and return them in the order of their device indexes."""
     indexes = sorted(one.get("DeviceIndex", -1) for one in wanted)
     if indexes[0] != 0 or len(set(indexes)) < len(indexes) or len(indexes) > MAX_INTERFACES:
@@ -54,7 +54,7 @@ def requested(account: Account, wanted: Sequence[Item], group_names: Sequence[st
         if port and port.device_id:
             raise AwsError("InvalidNetworkInterface.InUse", f"Interface: [{one['NetworkInterfaceId']}] in use.")
         subnet_id = topology.subnet_of(port) if port else one.get("SubnetId")
-        if not (subnet_id := subnet_id or subnets.default_id(account)):
+        if not (subnet_id := subnet_id or subnets.default_id(account, zone)):
             raise AwsError("MissingInput", "No subnets found for the default VPC. Please specify a subnet.")
         subnet, vpc_id = account.get(SUBNET, subnet_id), kinds.vpc_of(account, subnet_id)
         groups = [] if port else security_groups.for_interface(account, vpc_id, one.get("Groups", ()), group_names)

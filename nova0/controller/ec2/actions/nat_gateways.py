@@ -64,7 +64,8 @@ def create_nat_gateway(
         connect_pending(account, vpc_id)
     isolation.notify(account, vpc_id)
     tags.add_requested(account, id, tag_specifications)
-    return {"NatGateway": _describe(account, account.record(id)), "ClientToken": client_token or None}
+    item = _describe(account, account.record(id)) | {"State": "pending"}
+    return {"NatGateway": item, "ClientToken": client_token or None}
 
 
 @action()

@@ -20,7 +20,7 @@ _ALL = (True,)  # No region or zone needs an opt-in, so asking for all of them c
 ARCHITECTURES = {"aarch64": "arm64", "i686": "i386"}
 _EVERY_TYPE = {
     **dict.fromkeys(("CurrentGeneration", "SupportedInRegion"), True),
-    **dict.fromkeys(("AutoRecoverySupported", "BareMetal", "DedicatedHostsSupported", "FreeTierEligible"), False),
+    **dict.fromkeys(("AutoRecoverySupported", "BareMetal", "DedicatedHostsSupported"), False),
     **dict.fromkeys(("HibernationSupported", "InstanceStorageSupported"), False),
     **dict.fromkeys(("NitroEnclavesSupport", "NitroTpmSupport", "PhcSupport", "RebootMigrationSupport"), "unsupported"),
     "Hypervisor": "nitro",  # This is AWS's name for its hypervisor that is based on KVM.
@@ -100,6 +100,7 @@ def describe_instance_types(account: Account, query: Query, instance_types: Sequ
         name: {
             "InstanceType": name,
             **_EVERY_TYPE,
+            "FreeTierEligible": name in types.FREE_TIER,
             "BurstablePerformanceSupported": name in types.TYPES and name.startswith("t"),
             "ProcessorInfo": {"SupportedArchitectures": sorted(ARCHITECTURES.get(one, one) for one in found)},
             "VCpuInfo": {"DefaultVCpus": sizes[name][0], "DefaultCores": sizes[name][0], "DefaultThreadsPerCore": 1},

@@ -81,9 +81,10 @@ def disassociate_route_table(account: Account, association_id: str) -> None:
 
 @action()
 def replace_route_table_association(account: Account, association_id: str, route_table_id: str) -> Item:
-    old, subnet_id = _dissociate(account, association_id)
-    id = _associate(account, account.get(ROUTE_TABLE, route_table_id), subnet_id, old.data["vpc"])
-    return {"NewAssociationId": id, "AssociationState": {"State": "associated"}}
+    if association_id not in associations(account, table := account.get(ROUTE_TABLE, route_table_id)):
+        old, subnet_id = _dissociate(account, association_id)
+        association_id = _associate(account, table, subnet_id, old.data["vpc"])
+    return {"NewAssociationId": association_id, "AssociationState": {"State": "associated"}}
 
 
 @action()

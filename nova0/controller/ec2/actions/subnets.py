@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from ipaddress import ip_network
 
 from nova0.controller.db.network_tables import SubnetRow
 from nova0.controller.ec2 import kinds, public_ips, topology, zones
@@ -11,6 +12,7 @@ from nova0.controller.ec2.actions import cidr_blocks, dhcp_options, route_tables
 from nova0.controller.ec2.filters import Query
 from nova0.controller.ec2.kinds import SUBNET
 from nova0.controller.ec2.registry import action
+from nova0.controller.errors import AwsError
 from nova0.controller.network import addresses, allocation
 from nova0.controller.network.routing.tables import FloatingIpRow
 from nova0.controller.network.service import networks, routers, subnets
@@ -50,6 +52,29 @@ def create_subnet(
         cidr_blocks.associate_subnet_cidr_block(account, id, ipv6_cidr_block)
     route_tables.connect_to_nat_gateways(account, vpc)
     tags.add_requested(account, id, tag_specifications)
+    return {"Subnet": _describe(account, id, row)}
+
+
+@action("network POST /subnets")
+def create_default_subnet(account: Account, availability_zone: str = "", availability_zone_id: str = "") -> Item:
+    """Create a zone's default subnet in the first free /20, and attach it to the first default subnet's router."""
+    if not (zone := zones.name_of(account, availability_zone or availability_zone_id)):
+        raise missing("AvailabilityZone")
+    if (first := default_id(account, zone)) and zones.shown(account, first, None) == zone:
+        raise AwsError(
+            "DefaultSubnetAlreadyExistsInAvailabilityZone", f"'{first}' is already the default subnet in {zone}."
+        )
+    vpc_id = kinds.default_vpc_id(account)
+    rows = topology.subnets_in(account, vpc_id)
+    blocks = map(str, ip_network(kinds.DEFAULT_VPC["cidr"]).subnets(new_prefix=20))
+    cidr = next((one for one in blocks if not topology.overlaps(one, (row.cidr for row in rows.values()))), None)
+    if cidr is None:
+        raise AwsError("InvalidSubnet.Conflict", "The default VPC has no free /20 block. Delete one of its subnets.")
+    id = create_subnet(account, vpc_id, cidr, availability_zone, availability_zone_id)["Subnet"]["SubnetId"]
+    row = account.get(SUBNET, account.save(id, default_for=zone).id)
+    for router in public_ips.routers_of(rows[first]) if first else ():
+        if router.project_id == account.project_id and not public_ips.routers_of(row):
+            routers.add_interface(account.caller, router.id, subnet_id=row.id)
     return {"Subnet": _describe(account, id, row)}
 
 
@@ -112,17 +137,29 @@ def hostname_type(account: Account, id: str, requested: str | None) -> str | Non
     return "resource-name"
 
 
-def default_id(account: Account) -> str | None:
-    """Return the oldest subnet of the default VPC. The project's own subnets come before shared ones."""
+def default_id(account: Account, zone: str = "") -> str | None:
+    """Return the default subnet that was created for a zone name, or else the oldest subnet of the default VPC.
+
+    The project's own subnets come before shared ones, and the default subnets of other zones come last.
+    """
     rows = topology.subnets_in(account, kinds.default_vpc_id(account))
-    return min(rows, key=lambda id: rows[id].project_id != account.project_id, default=None)
+
+    def rank(id: str) -> tuple[bool, ...]:
+        default_for = account.record(id).data.get("default_for")
+        return default_for != zone, bool(default_for), rows[id].project_id != account.project_id
+
+    return min(rows, key=rank, default=None)
+
+
+def _is_default(account: Account, id: str) -> bool:
+    return "default_for" in account.record(id).data or id == default_id(account)
 
 
 def maps_public_ips(account: Account, id: str) -> bool:
-    """Return whether new instances get a public address. The default subnet does that if the cloud can provide one."""
+    """Return whether new instances get a public address. A default subnet does that if the cloud can provide one."""
     if (chosen := account.record(id).data.get("public_ips")) is not None:
         return bool(chosen)
-    network_id = public_ips.find_network_id(account) if id == default_id(account) else None
+    network_id = public_ips.find_network_id(account) if _is_default(account, id) else None
     return network_id is not None and public_ips.can_reach(account, account.get(SUBNET, id), network_id)
 
 
@@ -137,7 +174,7 @@ def _describe(account: Account, id: str, row: SubnetRow) -> Item:
         "CidrBlock": row.cidr,
         "AvailableIpAddressCount": addresses.free_count(row),
         **zones.members(account, zone),
-        "DefaultForAz": id == default_id(account),
+        "DefaultForAz": _is_default(account, id),
         "MapPublicIpOnLaunch": maps_public_ips(account, id),
         "AssignIpv6AddressOnCreation": bool(ipv6 and data.get("assigns_ipv6")),
         "EnableDns64": False,

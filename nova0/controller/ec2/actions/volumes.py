@@ -167,6 +167,12 @@ def device_name(account: Account, server: InstanceRow, row: VolumeAttachmentRow)
     return str(account.record(kinds.instance_id(server)).data.get("devices", {}).get(row.id, f"/dev/{row.device}"))
 
 
+def root_device_name(account: Account, server: InstanceRow, rows: Sequence[VolumeAttachmentRow]) -> str:
+    """Return the name that the launch gave to the root volume among these attachments, or else the default name."""
+    names = (device_name(account, server, one) for one in rows if one.boot_index == 0)
+    return next(names, image_mappings.ROOT_DEVICE)
+
+
 def size_of(row: VolumeRow | InstanceRow) -> int:
     return root_disks.size_gb(row) if isinstance(row, InstanceRow) else row.size_gb
 

@@ -45,7 +45,7 @@ def create_vpc(
     if any(ipv6 := (ipv6_cidr_block, amazon_provided_ipv6_cidr_block, ipv6_cidr_block_network_border_group)):
         cidr_blocks.associate_vpc_cidr_block(account, id, "", *ipv6)
     tags.add_requested(account, id, tag_specifications)
-    return {"Vpc": _describe(account, account.record(id))}
+    return {"Vpc": _describe(account, account.record(id)) | {"State": "pending"}}
 
 
 def create_default(account: Account) -> None:

@@ -44,10 +44,33 @@ def list_policies(
 ) -> Item:
     if scope not in ("All", "AWS", "Local"):
         raise entities.invalid("Scope must be All, AWS or Local.")
-    rows, attachments = POLICY.all(caller.project_id, path_prefix) if scope != "AWS" else [], _attachments(caller)
-    rows += managed_policies.BUILT_IN.values() if scope != "Local" and path_prefix == "/" else ()
-    items = (_describe(row, attachments) for row in rows)
+    rows, attachments = POLICY.all(caller.project_id) if scope != "AWS" else [], _attachments(caller)
+    rows += managed_policies.BUILT_IN.values() if scope != "Local" else ()
+    items = (_describe(row, attachments) for row in rows if row.data["path"].startswith(path_prefix))
     return page.of("Policies", {one["Arn"]: one for one in items if one["AttachmentCount"] or not only_attached})
+
+
+@action
+def list_entities_for_policy(
+    caller: Caller,
+    policy_arn: str,
+    page: Page,
+    entity_filter: str = "Role",
+    path_prefix: str = "/",
+    policy_usage_filter: str = "PermissionsPolicy",
+) -> Item:
+    """List the roles that have a policy. nova0 has no IAM users, groups or permissions boundaries."""
+    managed_policies.get(caller.project_id, policy_arn)
+    if entity_filter not in ("User", "Role", "Group", "LocalManagedPolicy", "AWSManagedPolicy"):
+        raise entities.invalid("EntityFilter must be User, Role, Group, LocalManagedPolicy or AWSManagedPolicy.")
+    if policy_usage_filter not in ("PermissionsPolicy", "PermissionsBoundary"):
+        raise entities.invalid("PolicyUsageFilter must be PermissionsPolicy or PermissionsBoundary.")
+    items = {
+        row.folded: {"RoleName": row.name, "RoleId": row.id}
+        for row in ROLE.all(caller.project_id, path_prefix)
+        if policy_arn in row.data["attached"] and (entity_filter, policy_usage_filter) == ("Role", "PermissionsPolicy")
+    }
+    return page.of("PolicyRoles", items) | {"PolicyGroups": [], "PolicyUsers": []}
 
 
 @action
