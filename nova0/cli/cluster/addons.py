@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import argparse
+import sys
 import time
+from collections.abc import Callable
+from contextlib import redirect_stdout
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +14,7 @@ from nova0.cli.classes.members import administrator
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
 from nova0.cli.machine import role, settings
-from nova0.cli.output import counted, say
+from nova0.cli.output import counted, say, show_json
 from nova0.controller.heat import installation
 
 POLL_INTERVAL_S = 0.5
@@ -21,7 +24,22 @@ def listed(admin: Cloud) -> list[dict[str, Any]]:
     return list(admin.get("nova0", "/addons")["addons"])
 
 
-def install(args: argparse.Namespace) -> None:
+def run(action: Callable[[argparse.Namespace], dict[str, Any]], args: argparse.Namespace) -> int:
+    """Run an action. With --json, print its result, and send its messages to standard error."""
+    with redirect_stdout(sys.stderr if args.json else sys.stdout):
+        result = action(args)
+    if args.json:
+        show_json(result)
+    return 0
+
+
+def install(args: argparse.Namespace) -> dict[str, Any]:
+    _download(args)
+    say(f"{args.name} is installed")
+    return {"name": args.name, "version": installation.VERSION}
+
+
+def _download(args: argparse.Namespace) -> None:
     state_path = _state_path(args)
     try:
         if installation.needs_download(state_path):
@@ -31,10 +49,10 @@ def install(args: argparse.Namespace) -> None:
         raise Failure(str(error)) from None
 
 
-def enable(args: argparse.Namespace) -> None:
+def enable(args: argparse.Namespace) -> dict[str, Any]:
     admin = administrator(args, "add-ons")
     listed(admin)  # An unreachable or older cloud is reported before the download.
-    install(args)
+    _download(args)
     admin.ask("PUT", "nova0", "/addons/heat")
     while (heat := listed(admin)[0])["status"] == "starting":  # The controller limits this time.
         time.sleep(POLL_INTERVAL_S)
@@ -42,9 +60,10 @@ def enable(args: argparse.Namespace) -> None:
         raise Failure(f"Heat did not start: {heat['error'] or 'it was disabled meanwhile'}")
     say(f"Heat {heat['version']} is running; `openstack stack` needs the package python-heatclient")
     say("if the cloud has a standby or other controllers, run `nova0 addon install heat` on each")
+    return heat
 
 
-def disable(args: argparse.Namespace) -> None:
+def disable(args: argparse.Namespace) -> dict[str, Any]:
     state_path, query = _state_path(args), {"abandon_stacks": "true"} if args.abandon_stacks else {}
     count = (
         administrator(args, "add-ons").ask("DELETE", "nova0", "/addons/heat", params=query).json()["abandoned_stacks"]
@@ -56,6 +75,7 @@ def disable(args: argparse.Namespace) -> None:
     except OSError as error:
         raise Failure(f"Heat is disabled, but its files were not removed: {error}") from None
     say("Heat is disabled, and removed from this machine")
+    return {"name": args.name, "status": "disabled", "abandoned_stacks": count}
 
 
 def _state_path(args: argparse.Namespace) -> Path:

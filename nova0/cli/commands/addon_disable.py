@@ -9,6 +9,8 @@ Example:
 
 import argparse
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NAME", choices=["heat"], help="name of the add-on: heat")
@@ -20,5 +22,4 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.cluster import addons
 
-    addons.disable(args)
-    return 0
+    return addons.run(addons.disable, args)

@@ -10,6 +10,8 @@ Example:
 
 import argparse
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NAME", choices=["heat"], help="name of the add-on: heat")
@@ -18,5 +20,4 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.cluster import addons
 
-    addons.enable(args)
-    return 0
+    return addons.run(addons.enable, args)

@@ -9,6 +9,8 @@ Example:
 
 import argparse
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NAME", choices=["heat"], help="name of the add-on: heat")
@@ -16,8 +18,5 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.cluster import addons
-    from nova0.cli.output import say
 
-    addons.install(args)
-    say(f"{args.name} is installed")
-    return 0
+    return addons.run(addons.install, args)

@@ -12,8 +12,12 @@ Example:
 """
 
 import argparse
+import sys
+from contextlib import redirect_stdout
 
 from nova0.cli.number import whole
+
+JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -33,11 +37,17 @@ def run(args: argparse.Namespace) -> int:
 
     from nova0.cli.cloud.login import Login
     from nova0.cli.machine import settings
+    from nova0.cli.output import show_json
 
     login = Login(args.url, args.name, args.ca_file, settings.state_path(args))
-    login.authenticate(args.provider, args.user)
-    login.choose_project(args.project)
-    until = login.save(args.days)
+    with redirect_stdout(sys.stderr if args.json else sys.stdout):
+        login.authenticate(args.provider, args.user)
+        login.choose_project(args.project)
+        until = login.save(args.days)
+    if args.json:
+        entry = {"cloud": args.name, "file": login.path, "expires_at": f"{until:%Y-%m-%dT%H:%M:%SZ}"}
+        show_json(entry | {"user": login.user_name, "project": login.project_name})
+        return 0
     print(f"signed in as {login.user_name} to the project {login.project_name} until {until:%Y-%m-%d}")
     print(f"added the cloud {args.name} to {login.path}: try `OS_CLOUD={shlex.quote(args.name)} nova0 ps`")
     return 0
