@@ -145,6 +145,41 @@ def handle_of(stack):
     return re.search("X-Auth-Token: ([^']+)", command)[1], command.split()[-1]
 
 
+def test_a_template_can_omit_networks_and_public_keys_and_still_use_new_microversions(lab):
+    tenant = lab.tenant()
+    tenant.need("subnets")
+    server = {"image": tenant.need("images"), "flavor": "42", "key_name": {"get_resource": "key"}, "tags": ["a"]}
+    wanted = template(
+        {"private": "key.private_key", "networks": "server.networks"},
+        key=("Nova::KeyPair", {"name": "made", "save_private_key": True}),
+        copy=("Nova::KeyPair", {"name": "me@example.org", "public_key": {"get_attr": ["key", "public_key"]}}),
+        group=("Nova::ServerGroup", {"rules": {"max_server_per_host": 2}}),
+        server=("Nova::Server", server),
+    )
+    stack = Stack(tenant, wanted).wait()
+    outputs = stack.outputs()
+    assert "PRIVATE KEY" in outputs["private"] and outputs["networks"][tenant.need("networks")]
+    stack.delete()
+    assert tenant.call("GET", "/v2.1/os-keypairs") == {"keypairs": []}
+
+
+def test_alarm_url_names_signal_url_which_scales_the_group(lab):
+    tenant, outputs = lab.tenant(), template({"alarm": "grow.alarm_url", "signal": "grow.signal_url"})["outputs"]
+    stack = Stack(tenant, scaling() | {"outputs": outputs}).wait()
+    assert "Use signal_url" in tenant.call("GET", f"{stack.path}/outputs/alarm")["output"]["output_error"]
+    assert stack.outputs()["signal"] == f"{lab.url}{stack.path}/resources/grow/signal"
+    assert grow(stack, tenant) == "UPDATE_COMPLETE"
+    stack.delete()
+
+
+def test_the_commands_print_json(lab):
+    install, enable, show = (
+        json.loads(lab.controller.run("addon", verb, "heat", "--json").stdout) for verb in ("install", "enable", "show")
+    )
+    assert install["version"] == show["version"] and enable["status"] == show["status"] == "running"
+    assert "running" in lab.controller.run("addon", "show", "heat").stdout
+
+
 def test_a_stack_obeys_projects_and_roles_and_leaves_nothing(lab):
     owner, stranger, before = lab.tenant(), lab.tenant(), accounts(lab)
     stack, reader = Stack(owner, SMALL).wait(), lab.tenant("reader", of=owner)
@@ -354,6 +389,7 @@ def test_disabling_refuses_to_lose_stacks_and_then_removes_everything(lab):
     assert identity(lab) == lab.before and not accounts(lab) and not lab.sql("SELECT 1 FROM heat_block")
     assert not installation.directory(lab.controller.state).exists() and lab.inventory(tenant)["volumes"] == 2
     assert refusal(stack.show).status == 404
+    assert json.loads(run("addon", "disable", "heat", "--json").stdout)["abandoned_stacks"] == 0
 
 
 @pytest.mark.parametrize("python", ["3.11", "3.12", "3.13", "3.14"])

@@ -15,7 +15,7 @@ import traceback
 from collections.abc import Callable
 from typing import Any
 
-from . import cleanup, database, signals, templates, transport
+from . import cleanup, database, resources, signals, templates, transport
 
 REPORT_INTERVAL_S, CLEANUP_INTERVAL_S = 0.5, 3600.0
 THREAD_STACK_BYTES = 4 << 20
@@ -43,6 +43,7 @@ def _run() -> None:
     from heat.engine.service import EngineService
 
     signals.restrict()
+    resources.adapt()
     cleanup.fail_interrupted()
     EngineService("heat", "engine").start()
 
