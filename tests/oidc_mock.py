@@ -22,7 +22,7 @@ class MockProvider(ThreadingHTTPServer):
             self.socket = tls.wrap_socket(self.socket, server_side=True)
         self.issuer = f"{'https' if tls else 'http'}://127.0.0.1:{self.server_port}/"
         self.key, self.claims = ECKey.generate_key(auto_kid=True), {"groups": ["staff"]}
-        self.grants, self.calls = {}, Counter()
+        self.grants, self.calls, self.failures = {}, Counter(), 0
         self.metadata = {"issuer": self.issuer, "jwks_uri": f"{self.issuer}keys"} | {
             f"{name}_endpoint": self.issuer + name for name in ("authorization", "token", "userinfo", "introspection")
         }
@@ -47,6 +47,9 @@ class MockProvider(ThreadingHTTPServer):
     def configuration(self, form):
         return self.metadata
 
+    def authorization(self, form):
+        return 200, [b"<h1>Sign in</h1>"], {}
+
     def keys(self, form):
         return {"keys": [self.key.as_dict(private=False)]}
 
@@ -65,11 +68,14 @@ class MockProvider(ThreadingHTTPServer):
 
 class _Handler(BaseHTTPRequestHandler):
     def do_GET(self):
-        name = self.path[1:].removeprefix(".well-known/openid-")
-        form = dict(parse_qsl(self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()))
+        path, _, query = self.path.partition("?")
+        name = path[1:].removeprefix(".well-known/openid-").replace("/", "_")
+        form = dict(parse_qsl(query or self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()))
+        scheme, _, credentials = self.headers.get("Authorization", "").partition(" ")
         self.server.calls[name] += 1
-        result = getattr(self.server, name)(form | {"bearer": self.headers.get("Authorization", "")[7:]})
+        result = getattr(self.server, name)(form | {"basic": "", "bearer": "", scheme.lower(): credentials})
         status, body, headers = result if isinstance(result, tuple) else (200, result, {})
+        self.server.failures += status >= 400
         with suppress(OSError):
             self.send_response_only(status)
             for header in headers.items():

@@ -22,14 +22,14 @@ def has_access(user):
 
 
 class Sso:
-    """Adds a provider whose group `staff` has a role on the project demo."""
+    """Adds a provider whose `group` has a role on the project demo."""
 
-    def __init__(self, cloud, provider, prefix="sso", **settings):
+    def __init__(self, cloud, provider, prefix="sso", group="staff", **settings):
         self.cloud, self.provider, self.id = cloud, provider, prefix + secrets.token_hex(4)
         self.path = f"{SSO}/oidc/{self.id}"
         self.added = ok(self.configure(issuer=provider.issuer, client_id="nova0", client_secret=SECRET, **settings))
         [self.redirect_uri] = self.added["redirect_uris"]
-        rule = {"provider": self.id, "group": "staff", "project_id": cloud.demo.project_id}
+        rule = {"provider": self.id, "group": group, "project_id": cloud.demo.project_id}
         ok(cloud.admin.post(f"{SSO}/rules", {"rule": rule}))
 
     def close(self):

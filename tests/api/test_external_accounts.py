@@ -204,7 +204,7 @@ def test_other_spellings_of_a_name_share_the_login_throttle(cloud, monkeypatch):
 def test_a_slow_check_runs_once_blocks_nothing_and_becomes_a_health_issue(cloud, idp, monkeypatch):
     other, release, calls = Provider(cloud), Event(), []
 
-    def check(store, state_dir, row):
+    def check(store, state_dir, row, is_manual):
         calls.append(row.id)
         if row.id == idp.id:
             release.wait()

@@ -23,6 +23,7 @@ from nova0.cli.servers.servers import chosen
 
 SLOW_DOWN_S = 5
 MAX_FAILED_POLLS = 5
+MAX_BACKOFF_S = 60
 
 
 class Login(Cloud):
@@ -113,9 +114,12 @@ class Login(Cloud):
         """Poll until the user has decided. The controller ends a sign-in that takes too long."""
         started = self._call("POST", path).json()
         say(f"open {started['url']} and enter or confirm the code {started['user_code']}")
-        interval_s, failures = started["interval"], 0
+        interval_s, failures, waited_s = started["interval"], 0, 0
         while True:
+            # The polls become rarer, because Authelia counts each against a limit that the whole cloud shares.
+            interval_s = max(interval_s, min(waited_s // 3, MAX_BACKOFF_S))
             time.sleep(interval_s)
+            waited_s += interval_s
             answer = self._send("POST", f"{self._auth_url}{path}/token", json={"flow": started["flow"]})
             failures = failures + 1 if answer.status_code in (429, 503) else 0
             if answer.status_code != 202 and not 0 < failures < MAX_FAILED_POLLS:

@@ -16,7 +16,18 @@ import argparse
 import sys
 
 JSON = True
-_SETTINGS = ("issuer", "client_id", "scopes", "groups_claim", "name_claim", "audiences", "label")
+_SETTINGS = (
+    "issuer",
+    "client_id",
+    "scopes",
+    "groups_claim",
+    "name_claim",
+    "audiences",
+    "label",
+    "auth_method",
+    "device_auth_method",
+)
+_AUTH_METHODS = ("auto", "client_secret_basic", "client_secret_post")
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -46,6 +57,19 @@ def configure(parser: argparse.ArgumentParser) -> None:
         help="other client IDs or audiences whose tokens the v3oidc methods may send; '' removes them",
     )
     parser.add_argument("--label", metavar="TEXT", help="name on the web UI's sign-in button (default: NAME)")
+    parser.add_argument(
+        "--auth-method",
+        choices=_AUTH_METHODS,
+        metavar="METHOD",
+        help="how to send the secret: client_secret_basic, client_secret_post or auto (default: auto)",
+    )
+    parser.add_argument(
+        "--device-auth-method",
+        choices=(*_AUTH_METHODS, "none"),
+        metavar="METHOD",
+        help="like --auth-method, but for `nova0 login`; none omits the secret (default: auto)",
+    )
+    parser.add_argument("--verify-client", choices=("yes", "no"), help="test the client ID and secret (default: yes)")
 
 
 def run(args: argparse.Namespace) -> int:
@@ -63,6 +87,8 @@ def run(args: argparse.Namespace) -> int:
     client = {name: (old | wanted).get(name) for name in ("issuer", "client_id")}
     if not all(client.values()):
         raise Failure("a new provider needs --issuer and --client-id", code=2)
+    if args.verify_client:
+        wanted["verify_client"] = args.verify_client == "yes"
     if args.ca_file is not None:
         wanted["ca"] = args.ca_file and credential_files.certificates(args.ca_file)
     if args.public_client or args.secret_file or old | client != old:

@@ -54,8 +54,11 @@ class Profile:
 class Backend(Protocol):
     """The functions of the module `federation.KIND.backend`. They run outside transactions."""
 
-    def check(self, store: Store, state_dir: Path, provider: ProviderRow) -> None:
-        """Confirm or suspend the provider's accounts within MAX_CHECK_S. Raise ProviderError if that is incomplete."""
+    def check(self, store: Store, state_dir: Path, provider: ProviderRow, is_manual: bool = False) -> None:
+        """Confirm or suspend the provider's accounts within MAX_CHECK_S. Raise ProviderError if that is incomplete.
+
+        While a provider works, only a manual check may send it a request that is meant to fail.
+        """
 
     def authenticate(
         self, state_dir: Path, provider: ProviderRow, password: str, *, name: str = "", subject: str = ""

@@ -37,7 +37,7 @@ def run_due(store: Store, state_dir: Path) -> None:
 def run_now(caller: Caller, id: str) -> ProviderRow:
     """Check a provider after any running check has ended. The returned row has the error, if there was one."""
     store, state_dir = caller.store, caller.services.state_dir
-    while not _run(store, state_dir, store.read(lambda: providers.usable(id))):
+    while not _run(store, state_dir, store.read(lambda: providers.usable(id)), is_manual=True):
         gevent.sleep(POLL_INTERVAL_S)
     caller.services.tokens.forget()
     vpn_clients.enforce(store, state_dir)
@@ -60,7 +60,7 @@ def issues(services: Services) -> Iterator[Issue]:
         )
 
 
-def _run(store: Store, state_dir: Path, row: ProviderRow) -> bool:
+def _run(store: Store, state_dir: Path, row: ProviderRow, *, is_manual: bool = False) -> bool:
     """Check a provider, or return False if another check is running. A refresh token must not be used twice."""
 
     def lease(*conditions: object) -> bool:
@@ -78,7 +78,7 @@ def _run(store: Store, state_dir: Path, row: ProviderRow) -> bool:
         return False
     renewing = gevent.spawn(renew)
     try:
-        backend.of(row).check(store, state_dir, row)
+        backend.of(row).check(store, state_dir, row, is_manual)
     except ProviderError as failure:
         error = backend.printable(failure.message, 1000)
     except Exception:

@@ -87,7 +87,7 @@ class AccountRow(Table):
     as_of = FloatField(default=0.0)  # An older statement changes nothing.
     signed_in_at = FloatField(default=0.0)  # The provider last authenticated the user at this time.
     digest = CharField(default="")  # The import of a directory skips a profile that has this hash.
-    refresh_token = TextField(default="")  # It is encrypted with the credential key.
+    refresh_token = TextField(default="")  # It is encrypted with the credential key. See `oidc.refresh_tokens`.
     groups = JsonField(default=list)  # These are the provider's own IDs.
     mapped = JsonField(default=list)  # The mapping gives this access. See `entitlements.Entitlement`.
     granted = JsonField(default=list)  # This access was added automatically, so it is also removed automatically.

@@ -26,9 +26,13 @@ if TYPE_CHECKING:
 _PATH = "/NOVA0-SSO/oidc/<provider_id>"
 _KEYSTONE_PATH = "/OS-FEDERATION/identity_providers/<provider_id>/protocols/<protocol_id>/auth"
 _NAMES = {"type": "array", "maxItems": 32, "items": v.NAME}
+_AUTH_METHODS = ["auto", "client_secret_basic", "client_secret_post"]
 _SETTINGS = dict.fromkeys(("issuer", "client_id", "groups_claim", "name_claim", "label"), v.NAME) | {
     "client_secret": v.LONG_TEXT,
     "ca": {"type": "string", "maxLength": 65536},
+    "auth_method": {"enum": _AUTH_METHODS},
+    "device_auth_method": {"enum": [*_AUTH_METHODS, "none"]},
+    "verify_client": {"type": "boolean"},
     "scopes": _NAMES,
     "audiences": _NAMES,
 }
@@ -82,7 +86,7 @@ def finish_code(request: Request, provider_id: str) -> Answer:
 def start_device(request: Request, provider_id: str) -> dict[str, Any]:
     """Start a sign-in that the user confirms at `url`. The client polls with `flow` every `interval` seconds."""
     with _flows(request, provider_id) as flows:
-        return flows.start_device()
+        return flows.start_device(_redirect_uri(request.services.public_url, provider_id))
 
 
 @route(

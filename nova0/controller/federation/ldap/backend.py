@@ -76,7 +76,7 @@ def authenticate(
         _slots[provider.id].release()
 
 
-def check(store: Store, state_dir: Path, provider: ProviderRow) -> None:
+def check(store: Store, state_dir: Path, provider: ProviderRow, is_manual: bool = False) -> None:
     """Import the directory. If no server lists its users completely, raise ProviderError and change nothing."""
     listing = _on_any_server(state_dir, provider, list_all, LISTING_TIMEOUT_S)
     directory_import.replace(store, provider, listing.profiles, listing.groups, listing.as_of)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import logging
 import math
+import secrets
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -20,22 +22,29 @@ from joserfc.errors import JoseError
 from joserfc.jwk import KeySet
 
 from nova0.controller.federation.backend import ProviderError, printable, secret_of
-from nova0.controller.federation.oidc.transport import Adapter, Rejected, check_url
+from nova0.controller.federation.oidc.transport import Adapter, Redirected, Rejected, check_url
 from nova0.controller.federation.tables import ProviderRow
 
+LOG = logging.getLogger(__name__)
 T = TypeVar("T")
 CACHE_S, MIN_FETCH_INTERVAL_S = 300.0, 1.0
+SCOPE_CACHE_S, SCOPE_TIMEOUT_S = 60.0, 3.0
+INTROSPECTION_RETRY_S = 86400.0
 MAX_SKEW_S = 60
 AUTH_METHODS = ("client_secret_basic", "client_secret_post")
 DISCOVERY_PATH = "/.well-known/openid-configuration"
 GOOGLE = "https://accounts.google.com"
 _OPTIONAL_SCOPES = ("profile", "email", "groups", "offline_access")
 _UNKNOWN_TOKEN = "nova0-checks-its-client-secret"  # noqa: S105
+_SECRET_NOT_ALLOWED = "AADSTS700025"  # noqa: S105 - Entra ID treats a device sign-in as that of a public client.
 
 
 class Settings(msgspec.Struct, kw_only=True):
     client_id: str
     auth_method: str = AUTH_METHODS[0]
+    auth_method_is_fixed: bool = False
+    device_auth_method: str = "auto"
+    verify_client: bool = True
     ca: str = ""
     scopes: list[str] = []
     groups_claim: str = "groups"
@@ -59,6 +68,7 @@ class Tokens(msgspec.Struct):
     access_token: str = ""
     id_token: str | None = None
     refresh_token: str | None = None
+    omits_secret: bool = False  # The client has a secret, but must redeem this refresh token without it.
 
 
 class WrongSecret(ProviderError):
@@ -72,6 +82,8 @@ class _Cache:
     fetched_at: float = -math.inf
     tried_at: float = -math.inf
     error: str = ""
+    introspection_refused_at: float = -math.inf
+    scopes: dict[tuple[str, ...], tuple[float, str]] = field(default_factory=dict)  # Each result has its expiry time.
     lock: Semaphore = field(default_factory=Semaphore)
 
 
@@ -100,6 +112,38 @@ class Client:
         scopes = self.settings.scopes or [one for one in _OPTIONAL_SCOPES if one in offered]
         return " ".join(dict.fromkeys(["openid", *scopes]))
 
+    @property
+    def device_auth_method(self) -> str:
+        if self.settings.device_auth_method != "auto":
+            return self.settings.device_auth_method
+        # Dex reads the secret only from the form, and reports its absence only in the user's browser.
+        is_dex = self.metadata.device_authorization_endpoint == f"{self.issuer.rstrip('/')}/device/code"
+        return "client_secret_post" if is_dex and self._secret else self.settings.auth_method
+
+    def allowed_scope(self, redirect_uri: str) -> str:
+        """Return `scope` without the default scopes that the provider lists, but refuses for this client."""
+
+        def is_refused(scope: str) -> bool:
+            values = {name: secrets.token_urlsafe(32) for name in ("nonce", "code_verifier")}
+            url = self.authorization_url(scope=scope, redirect_uri=redirect_uri, **values)
+            with self._session() as session, suppress(ProviderError), gevent.Timeout(SCOPE_TIMEOUT_S, False):
+                try:
+                    session.get(url, withhold_token=True)
+                except Redirected as redirect:
+                    return "error=invalid_scope" in redirect.location
+            return False
+
+        scope, cache = self.scope, _cache_of(self.issuer, self.settings.ca).scopes
+        if self.settings.scopes or scope == "openid":
+            return scope
+        key = self.settings.client_id, redirect_uri, scope
+        if key not in cache or cache[key][0] < time.monotonic():
+            if is_refused(scope):
+                scope = " ".join(one for one in scope.split() if one == "openid" or not is_refused(f"openid {one}"))
+                LOG.info("%s allows this client only the scopes %s", self.issuer, scope)
+            cache[key] = time.monotonic() + SCOPE_CACHE_S, scope
+        return cache[key][1]
+
     def discover(self, *, refetch: bool = False) -> tuple[Metadata, KeySet]:
         """Return the metadata and keys. Concurrent callers share a fetch, and fetches have a minimum interval."""
         cache, now = _cache_of(self.issuer, self.settings.ca), time.monotonic()
@@ -121,14 +165,30 @@ class Client:
         """Check the clock and the client's credentials. Return False if the responses do not confirm the latter.
 
         No request exists for this purpose, but a provider authenticates the client before it rejects an unknown token.
+        Providers limit such failures, so call this only for an administrator or after a real failure.
         """
+        if not self.settings.verify_client:
+            return False
+        code = ""
         try:
             self.fetch_tokens("refresh_token", refresh_token=_UNKNOWN_TOKEN)
         except Rejected as error:
             _check_clock(error.date)
-            if error.error == "invalid_grant":
-                return True
-        return bool(self._secret and self.introspect(_UNKNOWN_TOKEN))
+            code = error.error
+        # Kanidm calls the token malformed, and then answers its introspection with 401 even for the right secret.
+        with suppress(ProviderError if code == "invalid_request" else Rejected):
+            return code == "invalid_grant" or bool(self._secret and self.introspect(_UNKNOWN_TOKEN))
+        return False
+
+    def check_secret(self, refresh_token: str) -> None:
+        """Raise WrongSecret if the introspection of a real token fails, and a probe confirms that cause."""
+        cache, now = _cache_of(self.issuer, self.settings.ca), time.monotonic()
+        if self._secret and now > cache.introspection_refused_at + INTROSPECTION_RETRY_S:
+            try:
+                self.introspect(refresh_token, hint="refresh_token")
+            except ProviderError:
+                self.probe()
+                cache.introspection_refused_at = now
 
     def error_for_unknown_token(self) -> str:
         """Return the OAuth error code with which the provider rejects a refresh token that it has never issued."""
@@ -143,25 +203,34 @@ class Client:
             parameters |= {"access_type": "offline", "prompt": "consent"}
         with self._session() as session:
             endpoint = self.metadata.authorization_endpoint
-            return str(session.create_authorization_url(endpoint, scope=self.scope, **parameters)[0])
+            return str(session.create_authorization_url(endpoint, **parameters)[0])
 
     def authorize_device(self, **parameters: str) -> Any:
-        if self.settings.auth_method == AUTH_METHODS[0]:  # Authentik reads the ID only from the body.
+        if (method := self.device_auth_method) == AUTH_METHODS[0]:  # Authentik reads the ID only from the body.
             parameters["client_id"] = self.settings.client_id
         with self._session() as session:
-            endpoint, auth = self.metadata.device_authorization_endpoint, session.client_auth(self.settings.auth_method)
-            return session.post(endpoint, parameters | {"scope": self.scope}, auth=auth).json()
+            endpoint = self.metadata.device_authorization_endpoint
+            return session.post(endpoint, parameters, auth=session.client_auth(method)).json()
 
-    def fetch_tokens(self, grant_type: str, **parameters: str) -> Tokens:
-        with self._session() as session, _as_client():
-            response = session.fetch_token(self.metadata.token_endpoint, grant_type=grant_type, **parameters)
-            return parse(dict(response), Tokens, "token response")
+    def fetch_tokens(self, grant_type: str, auth_method: str = "", **parameters: str) -> Tokens:
+        """Redeem a grant. By default, the client authenticates with the method of its settings."""
+        endpoint = self.metadata.token_endpoint
+        try:
+            with self._session() as session, _as_client():
+                auth = session.client_auth(auth_method or self.settings.auth_method)
+                response = session.fetch_token(endpoint, grant_type=grant_type, auth=auth, **parameters)
+        except WrongSecret as error:
+            if auth_method == "none" or _SECRET_NOT_ALLOWED not in error.message:
+                raise
+            return self.fetch_tokens(grant_type, "none", **parameters)
+        omits_secret = bool(self._secret) and auth_method == "none"
+        return parse(dict(response, omits_secret=omits_secret), Tokens, "token response")
 
-    def introspect(self, token: str) -> dict[str, Any]:
+    def introspect(self, token: str, hint: str | None = None) -> dict[str, Any]:
         """Return the provider's description of a token, which is empty if the provider has no such endpoint."""
         endpoint = self.metadata.introspection_endpoint
         with self._session() as session, _as_client():
-            return session.introspect_token(endpoint, token).json() if endpoint else {}
+            return session.introspect_token(endpoint, token, hint).json() if endpoint else {}
 
     def userinfo(self, access_token: str) -> dict[str, Any]:
         endpoint = self.metadata.userinfo_endpoint

@@ -22,15 +22,16 @@ from nova0.controller.caller import Caller
 from nova0.controller.errors import Conflict
 from nova0.controller.federation import sign_in
 from nova0.controller.federation.backend import PROTOCOL, printable
-from nova0.controller.federation.oidc import claims
+from nova0.controller.federation.oidc import claims, refresh_tokens
 from nova0.controller.federation.oidc.claims import Invalid
 from nova0.controller.federation.oidc.client import Client, Tokens, parse
-from nova0.controller.federation.oidc.transport import Rejected, check_url
+from nova0.controller.federation.oidc.transport import PENDING_ERRORS, Rejected, check_url
 from nova0.controller.federation.tables import ProviderRow
 from nova0.controller.identity.credentials import Vault
 
 LIFETIME_S = 900
 _CODE, _DEVICE = "authorization_code", "urn:ietf:params:oauth:grant-type:device_code"
+_SCOPE_HINT = "; an administrator can choose the scopes with `nova0 sso add --scopes`"
 
 
 class _Device(msgspec.Struct):
@@ -52,7 +53,8 @@ class Flows:
     def start_code(self, redirect_uri: str) -> dict[str, str]:
         values = {name: secrets.token_urlsafe(32) for name in ("state", "nonce", "code_verifier")}
         values["redirect_uri"] = redirect_uri
-        return {"url": self._client.authorization_url(**values), "flow": self._encrypt(_CODE, values)}
+        url = self._client.authorization_url(scope=self._client.allowed_scope(redirect_uri), **values)
+        return {"url": url, "flow": self._encrypt(_CODE, values)}
 
     def finish_code(self, flow: str, response: dict[str, str]) -> tuple[str, Identity]:
         """Redeem the code in `response`, which has the parameters of the provider's redirect."""
@@ -64,20 +66,22 @@ class Flows:
             raise Invalid("the response comes from another issuer")
         if not response.get("code"):
             cause = printable(f"{response.get('error', 'no code')} {response.get('error_description', '')}")
-            raise Invalid(f"the provider refused it ({cause})")
+            raise Invalid(f"the provider refused it ({cause}){_SCOPE_HINT if 'invalid_scope' in cause else ''}")
         try:
             tokens = self._client.fetch_tokens(_CODE, code=response["code"], **values)
         except Rejected as error:
             raise Invalid(f"the provider rejected the code ({error.cause}), which may be expired or used") from None
         return self._finish(tokens, nonce)
 
-    def start_device(self) -> dict[str, Any]:
+    def start_device(self, redirect_uri: str) -> dict[str, Any]:
         if not self._client.metadata.device_authorization_endpoint:
             raise Conflict(f"The provider {self._provider.id} has no device flow. Sign in with the web UI.")
         verifier = secrets.token_urlsafe(32)  # If Keycloak requires PKCE, it does so in this flow too.
         try:
-            challenge = create_s256_code_challenge(verifier)
-            response = self._client.authorize_device(code_challenge=challenge, code_challenge_method="S256")
+            challenge, scope = create_s256_code_challenge(verifier), self._client.allowed_scope(redirect_uri)
+            response = self._client.authorize_device(
+                scope=scope, code_challenge=challenge, code_challenge_method="S256"
+            )
         except Rejected as error:
             raise Conflict(f"The provider does not allow this client to use the device flow ({error.cause}).") from None
         device = parse(response, _Device, "device authorization")
@@ -93,9 +97,9 @@ class Flows:
     def poll_device(self, flow: str) -> tuple[str, Identity] | str:
         """Finish the sign-in, or return "authorization_pending" or "slow_down"."""
         try:
-            tokens = self._client.fetch_tokens(_DEVICE, **self._decrypt(_DEVICE, flow))
+            tokens = self._client.fetch_tokens(_DEVICE, self._client.device_auth_method, **self._decrypt(_DEVICE, flow))
         except Rejected as error:
-            if error.error in ("authorization_pending", "slow_down"):
+            if error.error in PENDING_ERRORS:
                 return error.error
             raise Invalid(f"the provider refused it ({error.cause})") from None
         return self._finish(tokens)
@@ -110,7 +114,7 @@ class Flows:
 
     def _finish(self, tokens: Tokens, nonce: str = "") -> tuple[str, Identity]:
         found = claims.of_grant(self._client, tokens, nonce=nonce)
-        sealed = Vault(self._caller.services.state_dir).sealed(tokens.refresh_token) if tokens.refresh_token else ""
+        sealed = refresh_tokens.encrypt(Vault(self._caller.services.state_dir), tokens)
         profile = claims.profile(
             self._client.settings, found, protocol_id=PROTOCOL, as_of=self._started_at, refresh_token=sealed
         )

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import io
 import ssl
-from contextlib import closing
+import time
+from contextlib import closing, suppress
+from email.utils import parsedate_to_datetime
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -18,6 +20,21 @@ from nova0.controller.federation.trust import tls_context
 
 TIMEOUT_S = 15.0
 MAX_RESPONSE_BYTES = 512 * 1024
+MAX_PAUSE_S = 3600
+PENDING_ERRORS = ("authorization_pending", "slow_down")
+USER_ERRORS = ("invalid_grant", "interaction_required", "login_required", "consent_required")
+
+_retry_at: dict[str, float] = {}  # This process sends no request to an endpoint before the time of its Retry-After.
+
+
+class Unavailable(ProviderError):
+    """The provider has failed or limits the requests, so it has not judged this request."""
+
+
+class Redirected(ProviderError):
+    def __init__(self, url: str, location: str) -> None:
+        super().__init__(f"{url} redirects to {printable(location)}, which is not allowed.")
+        self.location = location
 
 
 class Rejected(ProviderError):
@@ -31,7 +48,8 @@ class Rejected(ProviderError):
 
     @property
     def is_about_client(self) -> bool:
-        return self.error == "invalid_client" or (self.status == 401 and self.error != "invalid_grant")
+        is_about_grant = self.error in (*PENDING_ERRORS, *USER_ERRORS, "expired_token", "invalid_scope")
+        return self.error == "invalid_client" or (self.status == 401 and not is_about_grant)
 
 
 class Adapter(requests.adapters.HTTPAdapter):
@@ -48,7 +66,10 @@ class Adapter(requests.adapters.HTTPAdapter):
         """Leave verification to the TLS context, to which requests would add its own CA bundle."""
 
     def send(self, request: requests.PreparedRequest, *args: Any, **kwargs: Any) -> requests.Response:
-        url = request.url
+        url = str(request.url).partition("?")[0]
+        if 0 < _retry_at.get(url, 0) - time.time() <= MAX_PAUSE_S:
+            until = time.strftime("%H:%M:%S", time.gmtime(_retry_at[url]))
+            raise Unavailable(f"{url} has asked for a pause until {until} UTC (Retry-After).")
         try:
             with (
                 gevent.Timeout(TIMEOUT_S, ProviderError(f"{url} did not respond within {TIMEOUT_S:g} seconds.")),
@@ -60,13 +81,15 @@ class Adapter(requests.adapters.HTTPAdapter):
         if len(content) > MAX_RESPONSE_BYTES:
             raise ProviderError(f"The response of {url} is larger than {MAX_RESPONSE_BYTES} bytes.")
         if response.is_redirect:
-            raise ProviderError(f"{url} redirects to {printable(response.headers['Location'])}, which is not allowed.")
-        if response.status_code >= 500 or response.status_code == 429:
-            raise ProviderError(f"{url} is unavailable (HTTP {response.status_code}).")
+            raise Redirected(url, response.headers["Location"])
         try:
             body = msgspec.json.decode(content, type=dict)
         except (msgspec.DecodeError, ValueError, RecursionError):
             body = None
+        is_pending = (body or {}).get("error") in PENDING_ERRORS
+        if response.status_code >= 500 or (response.status_code == 429 and not is_pending):
+            _pause(url, response.headers.get("Retry-After", ""))
+            raise Unavailable(f"{url} is unavailable (HTTP {response.status_code}).")
         if not response.ok or "error" in (body or {}):
             raise Rejected(response, body or {})
         if body is None:
@@ -86,6 +109,14 @@ def check_url(what: str, url: str, *, issuer: str) -> None:
     except ValueError:
         pass
     raise ProviderError(f"The {what} must be an https:// URL, but it is {printable(url)!r}.")
+
+
+def _pause(url: str, retry_after: str) -> None:
+    """Record a Retry-After header, which has a number of seconds or a date. Ignore any other value."""
+    with suppress(ValueError, OverflowError):
+        now = time.time()
+        until = now + float(retry_after) if retry_after.isdigit() else parsedate_to_datetime(retry_after).timestamp()
+        _retry_at[url] = min(until, now + MAX_PAUSE_S)
 
 
 def _cause(error: BaseException) -> str:
