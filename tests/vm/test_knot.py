@@ -29,6 +29,7 @@ from tests.waiting import wait_until
 
 pytestmark = pytest.mark.root
 SECRET, ONE, TWO = "abcd" * 8, "192.0.2.1", "192.0.2.2"
+NS = "ns.nova0.internal."
 _serials = itertools.count(1)
 
 
@@ -39,7 +40,7 @@ class Server:
 
     def put(self, name, *records, project="red"):
         version, text = ZoneVersion(next(_serials), 1), ""
-        for record in (f"@ SOA ns. a. {version.serial} 60 60 600 60", "@ NS ns.", *records):
+        for record in (f"@ SOA ns. a. {version.serial} 60 60 600 60", f"@ NS {NS}", *records):
             label, type, value = record.split(" ", 2)
             wire = (data := dns.rdata.from_text("IN", type, value)).to_digestable()
             text += f"{label}.{name} 1 TYPE{data.rdtype:d} \\# {len(wire)} {wire.hex()}\n".removeprefix("@.")
@@ -48,7 +49,7 @@ class Server:
         return self.serve()
 
     def plan(self):
-        return DnsPlan(tuple(self.zones.values()), self.addresses, True, self.keys)
+        return DnsPlan(tuple(self.zones.values()), self.addresses, True, self.keys, NS, self.addresses)
 
     def serve(self):
         with self.host.inside():
@@ -126,6 +127,19 @@ def test_it_runs_beside_a_local_resolver_and_is_restarted_if_it_hangs(server, sw
         patch.setattr(knot, "CONTROL_TIMEOUT_S", 0.3)
         server.put("a.example.", f"@ A {ONE}")
     assert server.serve() == {} and dig(switch, server.host.address, "+short", "a.example") == ONE
+
+
+def test_a_guest_finds_and_queries_the_name_server_of_the_ns_records(cloud, server, switch):
+    guest = cloud.boot(cloud.network(73), cloud.hosts[1], 5, project_id="red")
+    server.put("red.example.")
+    server.announce(cloud)
+    for text in ("first", "second"):
+        server.put("red.example.", f"@ TXT {text}")
+        assert dig(guest, resolve(guest, NS), "+short", "+norecurse", "red.example", "TXT") == f'"{text}"'
+    assert dig(switch, server.host.address, "+short", NS) == server.host.address
+    with server.host.inside():
+        assert not server.knot.serve(replace(server.plan(), ns_addresses=(TWO, "2001:db8::1")), server.addresses)
+    assert dig(switch, server.host.address, "+short", NS, "A", NS, "AAAA").split() == [TWO, "2001:db8::1"]
 
 
 def test_guests_on_a_shared_network_resolve_only_their_own_projects_zones(cloud, server):

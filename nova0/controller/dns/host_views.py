@@ -12,8 +12,9 @@ from pathlib import Path
 import msgspec
 from dns import rdatatype
 
+from nova0.config import CONF
 from nova0.controller.db.sql.connection import DATABASE
-from nova0.controller.dns import serving
+from nova0.controller.dns import contents, serving, syntax
 from nova0.controller.dns.tables import TsigKeyRow, ZoneRow
 from nova0.controller.errors import ApiError
 from nova0.controller.identity.credentials import Vault
@@ -25,18 +26,24 @@ _RECORD_SETS = 'SELECT name, coalesce(ttl, ?), "type", wire FROM dns_recordset W
 
 def plan(host: str, alive: set[str], evicted: set[str], state_dir: Path) -> DnsPlan:
     """Return a host's plan. Its guests use its own name server first, and then those of reachable hosts."""
-    servers, forwarders = serving.servers(), []
+    servers, forwarders, reachable = serving.servers(), [], []
     rows = ZoneRow.where("TRUE ORDER BY name", names=_COLUMNS)
     for name in sorted(servers.keys() - evicted, key=lambda name: (name != host, name not in alive, name)):
         if {bool(row.report_of(name).error) for row in rows if name in row.reports} == {True}:
             continue  # Another program may be answering at its address.
         usable = [one for one in servers[name] if name == host or not ip_address(one.partition("#")[0]).is_loopback]
         forwarders += usable[:1]
+        reachable += usable[:1] if name == host or name in alive else []
+    ns_name = f"ns.{CONF.dns_suffix}."
+    needs_ns = ns_name in contents.name_servers() and not any(syntax.is_within(ns_name, row.name) for row in rows)
+    on_port_53 = [one for one in reachable if "#" not in one]  # An address record cannot name another port.
     return DnsPlan(
         zones=tuple(Zone(row.id, row.name, row.project_id, _version(row), row.report_of(host)) for row in rows),
         forwarders=tuple(forwarders[:MAX_FORWARDERS]),
         is_server=host in servers,
         keys=tuple(keys(state_dir)) if host in servers else (),
+        ns_name=ns_name if rows and needs_ns else None,
+        ns_addresses=tuple((on_port_53 or reachable)[:MAX_FORWARDERS]) if host in servers else (),
     )
 
 

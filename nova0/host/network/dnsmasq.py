@@ -80,6 +80,7 @@ class Dhcp:
         port: int,
         zones: list[str],
         servers: list[str],
+        ns_name: str | None,
     ) -> None:
         """Serve only DNS, on another port of the first network, and send queries in `zones` to `servers`.
 
@@ -87,6 +88,9 @@ class Dhcp:
         """
         lines = [*_resolver(views[0], self, place, zones), *upstream.dnsmasq_lines(), f"port={port}", "no-negcache"]
         lines += [f"server=/{zone}/{server}" for zone in zones for server in servers]
+        if ns_name:  # A guest cannot reach the hosts, so its own resolver stands in for the zones' name servers.
+            own = views[0].gateways or [subnet.served_from for subnet in views[0].subnets6]
+            lines += [f"local=/{ns_name[:-1]}/", *(f"host-record={ns_name[:-1]},{address}" for address in own)]
         self._run(place, _written(lines), {self._names: _names(views)}, set())
 
     def keep(self, place: Place) -> None:

@@ -55,3 +55,5 @@ class DnsPlan(Struct, frozen=True):
     forwarders: Annotated[tuple[DnsAddress, ...], Meta(max_length=MAX_FORWARDERS)] = ()  # Guests' queries go there.
     is_server: bool = False
     keys: Annotated[tuple[TsigKey, ...], Meta(max_length=MAX_KEYS)] = ()
+    ns_name: Domain | None = None  # The NS records have this name, which the name servers resolve to `ns_addresses`.
+    ns_addresses: Annotated[tuple[DnsAddress, ...], Meta(max_length=MAX_FORWARDERS)] = ()

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import dns.exception
 import dns.message
+from msgspec.structs import replace
 
 from nova0.host.network.balancers.slots import Slot, make_directory
 from nova0.host.network.dns import knot_config
@@ -19,7 +20,7 @@ from nova0.host.network.dns.name_server import NameServer, split
 from nova0.host.network.dns.state import DnsState
 from nova0.host.network.requirements import ENVIRONMENT
 from nova0.objects.errors import NetworkError
-from nova0.objects.network.dns import DnsPlan, ZoneFile, ZoneVersion
+from nova0.objects.network.dns import DnsPlan, Zone, ZoneFile, ZoneVersion
 from nova0.system import atomic_file, programs
 
 CONTROL_TIMEOUT_S, QUERY_TIMEOUT_S, RETRY_S = 30.0, 2.0, 30.0
@@ -34,20 +35,26 @@ class Knot(NameServer):
         self._config = ""  # Knot is known to have loaded this configuration.
         self._results: dict[str, str] = {}  # Each zone whose file Knot has read has an error or an empty text.
         self._retry_at = 0.0
+        self._ns_addresses: tuple[str, ...] = ()
         for path in state.zones.glob("*.zone"):
             with suppress(OSError, ValueError), path.open() as file:  # A damaged file is fetched again.
                 _, name, serial, changed_at = file.readline().split()
                 self.versions[name] = ZoneVersion(int(serial), float(changed_at))
 
     def store(self, name: str, file: ZoneFile) -> None:
-        header = f"; {name} {file.version.serial} {file.version.changed_at}\n".encode()
+        self._write(name, file.version, knot_config.records(file.compressed))
+
+    def _write(self, name: str, version: ZoneVersion, records: bytes) -> None:
+        header = f"; {name} {version.serial} {version.changed_at}\n".encode()
         make_directory(self._state.directory, 0o700)
         make_directory(self._state.zones, 0o755)
-        atomic_file.write(self._path(name), header + knot_config.records(file.compressed), 0o644)
+        atomic_file.write(self._path(name), header + records, 0o644)
         self._results.pop(name, None)
-        super().store(name, file)
+        self.versions[name] = version
 
     def serve(self, plan: DnsPlan, addresses: tuple[str, ...]) -> dict[str, str]:
+        if plan.zones and plan.ns_name:
+            plan = replace(plan, zones=(*plan.zones, self._own_zone(plan.ns_name, plan.ns_addresses)))
         for name in self.versions.keys() - {zone.name for zone in plan.zones}:
             self._path(name).unlink(missing_ok=True)
             self._results.pop(name, None)
@@ -64,6 +71,16 @@ class Knot(NameServer):
             slot.kill()
             raise NetworkError(f"Knot did not respond within {CONTROL_TIMEOUT_S:g} s, and is restarting.") from None
         return {name: error for name, error in self._results.items() if error}
+
+    def _own_zone(self, name: str, addresses: tuple[str, ...]) -> Zone:
+        """Store the zone that resolves the name in the NS records. A full disk must not stop the other zones."""
+        version = self.versions.get(name, ZoneVersion(0, 0))
+        if name not in self.versions or addresses != self._ns_addresses:
+            version = ZoneVersion(max(version.serial + 1, int(time.time())), 0)
+            with suppress(OSError):  # The next call tries again.
+                self._write(name, version, knot_config.own_records(name, version.serial, addresses))
+                self._ns_addresses = addresses
+        return Zone("", name, "", version)
 
     def _path(self, name: str) -> Path:
         return self._state.zones / knot_config.file_name(name)

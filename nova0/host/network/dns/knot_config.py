@@ -31,6 +31,13 @@ def records(compressed: bytes) -> bytes:
     raise NetworkError("A name server has received an invalid or oversized zone file.")
 
 
+def own_records(name: str, serial: int, addresses: tuple[str, ...]) -> bytes:
+    """Return a zone in which `name` has these addresses. The TTL is short, because a name server can fail."""
+    lines = [f"SOA {name} hostmaster.{name} {serial} 300 60 1209600 10", f"NS {name}"]
+    lines += [f"{'AAAA' if ':' in ip else 'A'} {ip}" for ip, _ in map(split, addresses)]
+    return "".join(f"{name} 10 {line}\n" for line in lines).encode()
+
+
 def server(runtime: Path, addresses: tuple[str, ...]) -> str:
     """Return the part that Knot reads only when it starts.
 

@@ -49,7 +49,9 @@ class Resolvers:
         for project, names in zones.items():
             try:
                 self._assign_port(project)
-                self._dnsmasq(project).resolve(views, place, upstream, self._ports[project], names, servers)
+                self._dnsmasq(project).resolve(
+                    views, place, upstream, self._ports[project], names, servers, plan.ns_name
+                )
                 running.append(project)
             except (NetworkError, OSError) as error:
                 self.error = str(error)
