@@ -1,6 +1,7 @@
 """The DNS API and the `nova0 dns` commands, on a simulated host."""
 
 import json
+import random
 
 import gevent
 import pytest
@@ -13,11 +14,12 @@ from nova0.controller.api import paging
 from nova0.controller.api.dns import listing
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import check_budget
-from nova0.controller.dns import administration, contents, tasks, zone_file
+from nova0.controller.dns import administration, contents, syntax, tasks, zone_file
 from nova0.controller.dns.tables import POOL_ID, TsigKeyRow, ZoneRow
 from tests.api import test_group_rules
 from tests.api.external_accounts import ok
 from tests.api.identity_requests import V3, member
+from tests.waiting import wait_until
 
 DNS, ALL = "/dns/v2", {"X-Auth-All-Projects": "True"}
 nova0 = test_group_rules.nova0
@@ -142,7 +144,7 @@ def test_an_invalid_record_changes_nothing(cloud, zone):
     for one in ok(cloud.demo.get(f"{zone}/recordsets"))["recordsets"]:
         assert "nova0 manages" in cloud.demo.delete(f"{zone}/recordsets/{one['id']}").text
     assert ok(cloud.demo.get(zone))["serial"] == serial
-    assert ok(add(cloud.demo, zone, "www", "AAAA", "2001:DB8::1", "2001:db8:0::1"))["records"] == ["2001:DB8::1"]
+    assert ok(add(cloud.demo, zone, "www", "AAAA", "2001:DB8::1", "2001:DB8::1"))["records"] == ["2001:DB8::1"]
     assert add(cloud.demo, zone, "WWW", "AAAA", "::1").status_code == 409
     assert "both a CNAME" in add(cloud.demo, zone, "www", "CNAME", "a.example.").text
 
@@ -301,3 +303,98 @@ def test_the_commands_edit_export_and_import_a_zone(zone, nova0, tmp_path, monke
     monkeypatch.setattr(ZoneRow, "status_of", lambda *_: "PENDING")
     monkeypatch.setattr(dns_zones, "TIMEOUT_S", 0)
     assert "saved, but" in nova0("dns set db.cli.example A 192.0.2.1", 1)
+
+
+@pytest.mark.parametrize(
+    ("values", "stored", "warning"),
+    [
+        ("CNAME www", "www.cli.example.", "read as www.cli.example."),
+        ("CNAME @", "cli.example.", ""),
+        ("CNAME 192.0.2.3", "192.0.2.3.", "A or AAAA"),
+        ("PTR nas", "nas.", "top-level"),
+        ("MX 10 mail.example.org", "10 mail.example.org.", ""),
+        ("MX '0 .'", "0 .", ""),
+        ("HTTPS '1 www alpn=h2'", "1 www.cli.example. alpn=h2", "read as"),
+        ("TXT “v=spf1 mx ~all”", '"v=spf1 mx ~all"', "Typographic"),
+        ("CAA '0 issue “ca.example”'", '0 issue "ca.example"', "Typographic"),
+    ],
+)
+def test_a_value_on_the_command_line_is_read_as_it_was_meant(zone, nova0, values, stored, warning):
+    nova0("dns create cli.example")
+    assert json.loads(nova0(f"dns set a.cli.example {values} --json"))["records"] == [stored]
+    assert warning in nova0.stderr and bool(warning) == bool(nova0.stderr)
+
+
+def test_an_import_with_many_warnings_succeeds_and_names_the_skipped_records_first(zone, nova0, tmp_path):
+    (tmp_path / "zone").write_text("$ORIGIN a.example.\n$GENERATE 1-40 h$ 60 CNAME 192.0.2.$\nold DNAME b.example.")
+    assert "is active" in nova0(f"dns import {tmp_path}/zone")
+    assert nova0.stderr.startswith("warning: Skipped old.a.example DNAME") and "11 more warnings" in nova0.stderr
+
+
+SPELLINGS = {
+    "A": ["192.0.2.9", "192.0.2.10", "192.0.2.1"],
+    "AAAA": ["2001:DB8::A", "2001:0db8:0:0:0:0:0:a", "::FFFF:192.0.2.1"],
+    "CAA": ["0 issue CA.example", '0 iodef "mailto:Me@example.org"'],
+    "CERT": ["1 1 8 AAAA", "PKIX 2 RSASHA256 AA AA"],
+    "CNAME": ["Www.Example.ORG."],
+    "DS": [f"01 13 1 {'aB' * 20}"],
+    "HINFO": ['PC "Linux"'],
+    "LOC": ["52 N 4 E 1"],
+    "MX": ["20 B.example.", "010  a.Example."],
+    "NAPTR": ['1 1 S SIP+D2U "" _sip.Example.'],
+    "RP": ["Me.example. ."],
+    "SRV": ["1 0 080 B.example.", "0 0 80 a.example."],
+    "SSHFP": [f"1 1 {'aB' * 20}"],
+    "TLSA": ["3 1 0 aB Cd"],
+    "URI": ['01 1 "https://A.example"'],
+    **dict.fromkeys(("NS", "PTR"), ("B.example.", "a.Example.")),
+    **dict.fromkeys(("HTTPS", "SVCB"), ("1 A.example. port=443 alpn=h3,h2 ipv6hint=2001:DB8:0::1",)),
+    **dict.fromkeys(("SPF", "TXT"), ("Word", '"Word"', '"Küche 東京"  "\\065"')),
+}
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_every_resource_returns_its_values_as_they_were_sent(cloud, zone, seed):
+    rng, http = random.Random(seed), cloud.admin
+
+    def cased(text):
+        return "".join(rng.choice((one.lower(), one.upper())) for one in text)
+
+    def text():
+        return "".join(rng.sample(letters := " aZéİße\u0301東😀<&\\' ", len(letters)))
+
+    def verify(path, method, fixed, changeable):
+        """Create and update a resource, and compare each answer, the resource and its list with the request."""
+        own = path
+        for verb, action in (("POST", "CREATE"), (method, "UPDATE")):
+            sent = fixed | changeable()
+            answer = ok(getattr(http, verb.lower())(own, sent))
+            own = f"{path}/{answer['id']}"
+            if "/zones" in path:
+                assert (answer["status"], answer["action"]) == ("PENDING", action)
+                wait_until(lambda own=own: ok(http.get(own)).items() >= {("status", "ACTIVE"), ("action", "NONE")})
+            [listed] = [one for one in ok(http.get(path))[path.split("/")[-1]] if one["id"] == answer["id"]]
+            for shown in (answer, ok(http.get(own)), listed):
+                assert {key: shown[key] for key in sent} == sent
+        return own
+
+    def common():
+        return {"description": text(), "ttl": rng.choice((0, 3600, 2**31 - 1))}
+
+    fixed = {"name": cased("sent.example."), "attributes": {cased("tier"): text()}}
+    own = verify(f"{DNS}/zones", "PATCH", fixed, lambda: common() | {"email": cased("first.last@example.org")})
+    for type in syntax.TYPES:
+        fixed, values = {"name": cased(f"{type}.sent.example."), "type": type}, SPELLINGS[type]
+        last = verify(f"{own}/recordsets", "PUT", fixed, lambda v=values: common() | {"records": rng.sample(v, len(v))})
+        assert ok(http.get(last))["records"] == ok(http.put(last, {"ttl": None}))["records"]
+    fixed = {"algorithm": "hmac-sha256", "scope": "ZONE", "resource_id": own[-36:]}
+    verify(f"{DNS}/tsigkeys", "PATCH", fixed, lambda: {"name": cased("key.example."), "secret": cased("abcd" * 8)})
+    ok(http.delete(verify(f"{DNS}/tlds", "PATCH", {}, lambda: {"name": cased("example"), "description": text()})))
+    share = ok(http.post(f"{own}/shares", sent := {"target_project_id": cloud.demo.project_id}))
+    assert ok(http.get(f"{own}/shares/{share['id']}")).items() >= sent.items()
+    for kind, task in (("imports", ok(upload(http))), ("exports", ok(http.post(f"{own}/tasks/export")))):
+        assert task["status"] == "PENDING"
+        assert ok(http.get(f"{DNS}/zones/tasks/{kind}/{task['id']}"))["status"] == "COMPLETE"
+    for path in (last, own):
+        deleted = ok(http.delete(path, headers={"X-Designate-Delete-Shares": "true"}))
+        assert (deleted["status"], deleted["action"]) == ("PENDING", "DELETE")

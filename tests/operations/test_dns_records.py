@@ -217,3 +217,11 @@ def test_a_failure_before_the_commit_undoes_the_transaction(lab, world):
     with pytest.raises(ValueError, match="no number"):
         world.store.write(transaction)
     assert lab.zones() == {DOMAIN}
+
+
+def test_a_ptr_record_is_returned_as_it_was_sent(lab):
+    path = f"{DNS}/reverse/floatingips/nova0:{lab.floating()}"
+    for name, action in (("Mail.Example.org.", "CREATE"), ("mail.example.ORG.", "UPDATE")):
+        sent = {"ptrdname": name, "description": " Küche 東京 ", "ttl": 0}
+        assert lab.ok("PATCH", path, sent).items() >= (sent | {"status": "PENDING", "action": action}).items()
+        assert lab.ok("GET", path).items() >= sent.items()

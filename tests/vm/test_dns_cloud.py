@@ -65,8 +65,17 @@ def test_knot_runs_only_while_a_zone_exists_and_reports_a_used_port(real, switch
 def test_each_record_type_answers_once_it_is_active(real, switch):
     real.wait_for(real.zone("types.example.", [f"{type.lower()} {type} {RECORDS[type]}" for type in TYPES]))
     for server in SERVERS:
+        name = dig(switch, server, "+short", "types.example", "NS")
+        assert sorted(dig(switch, server, "+short", name).split()) == SERVERS
         answers = dig(switch, server, *(word for type in TYPES for word in (f"{type}.types.example", type)))
         assert not [type for type in TYPES if f"IN {type} {RECORDS[type]}" not in " ".join(answers.split())]
+
+
+def test_two_spellings_of_an_address_are_one_answer(real, switch):
+    zone, records = real.zone("twice.example."), ["2001:DB8::1", "2001:db8:0::1"]
+    real.dns("POST", f"{zone}/recordsets", name="twice.example.", type="AAAA", records=records)
+    real.wait_for(zone)
+    assert dig(switch, SERVERS[0], "+short", "twice.example", "AAAA") == "2001:db8::1"
 
 
 def test_a_zone_of_the_largest_size_is_transferred_with_its_key(real, switch):

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import os
+import re
 import time
 from typing import Any
 
 from nova0.cli import near
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
+from nova0.deprecation import warn_user
+from nova0.system import dns_text
 
 Item = dict[str, Any]
 TIMEOUT_S, POLL_INTERVAL_S = 30.0, 0.05
 MAX_TXT_BYTES = 255
-_ENDS_WITH_NAME = ("CNAME", "MX", "NS", "PTR", "SRV")
 
 
 def qualified(name: str) -> str:
@@ -48,12 +50,38 @@ def locate(cloud: Cloud, name: str, type: str) -> tuple[Item, Item | None]:
     return zone, next((one for one in found if (one["name"].lower(), one["type"]) == (name, type)), None)
 
 
-def record(type: str, value: str) -> str:
-    """Add the trailing dot or the quotes that a zone file would need."""
-    if type in _ENDS_WITH_NAME:
-        return value.removesuffix(".") + "."
-    if type not in ("TXT", "SPF") or value.startswith('"'):
+def records(zone: str, type: str, values: list[str]) -> list[str]:
+    """Convert the values of a command line to the syntax of a zone file, with a warning for each doubtful one."""
+    is_text, joined = type in ("TXT", "SPF"), " ".join(values)
+    is_split_text = dns_text.with_plain_quotes(values[0])[:1] != dns_text.with_plain_quotes(joined)[:1]
+    if is_split_text or (values[0].isdecimal() and not is_text):  # The shell has split one record into words.
+        values = [joined]
+    found = []
+    for value in values:
+        plain = dns_text.with_plain_quotes(value)
+        if plain != value and (not is_text or plain[0] == plain[-1] == '"'):
+            warn_user(dns_text.QUOTES_WARNING)
+            found.append(_quoted(plain[1:-1]) if is_text and plain.count('"') == 2 else plain)
+        else:
+            found.append(_quoted(value) if is_text and not value.startswith('"') else value)
+    return [_with_full_target(zone, type, one) for one in found] if type in dns_text.TARGET_INDEX else found
+
+
+def _with_full_target(zone: str, type: str, value: str) -> str:
+    words, index = list(re.finditer(r"\S+", value)), dns_text.TARGET_INDEX[type]
+    if len(words) <= max(index, 0) or words[0][0] == "\\#":
         return value
+    written = words[index][0]
+    target = zone if written == "@" else written.removesuffix(".") + "."
+    if re.fullmatch(r"[\w-]+", written) and type != "PTR" and dns_text.doubt(target):
+        target += zone
+        warn_user(f"The target {written} was read as {target}")
+    elif doubt := dns_text.doubt(target):
+        warn_user(doubt)
+    return value[: words[index].start()] + target + value[words[index].end() :]
+
+
+def _quoted(value: str) -> str:
     escaped = [chr(byte) if 32 <= byte < 127 and byte not in b'"\\' else f"\\{byte:03}" for byte in os.fsencode(value)]
     parts = ("".join(escaped[start : start + MAX_TXT_BYTES]) for start in range(0, len(escaped) or 1, MAX_TXT_BYTES))
     return " ".join(f'"{part}"' for part in parts)

@@ -1,6 +1,7 @@
-"""Create a DNS zone from a zone file, such as an export of BIND, Cloudflare or Route 53.
+"""Create a DNS zone from a zone file, such as an export of BIND, Windows DNS, Cloudflare or Route 53.
 
-The cloud's own SOA and NS records replace those of the file. If a line is wrong, nothing is created.
+The cloud's own SOA and NS records replace those of the file. If a line is wrong, nothing is created. A valid record
+that nova0 cannot serve is skipped with a warning.
 
 Example:
     $ nova0 dns import example.org.txt

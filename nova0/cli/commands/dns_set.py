@@ -1,7 +1,7 @@
 """Create or replace the DNS records of one name and type, and wait until they resolve.
 
-The targets of CNAME, MX, NS, PTR and SRV records are full names, whose trailing dot is optional. A TXT value is quoted
-and split as necessary.
+A target, as in a CNAME or MX record, is a full name whose trailing dot is optional. A single label is a name in the
+zone, except in a PTR record. A TXT value is quoted and split as necessary.
 
 Example:
     $ nova0 dns set www.lab.home.arpa A 192.168.1.201 192.168.1.202
@@ -34,7 +34,7 @@ def run(args: argparse.Namespace) -> int:
     wanted = {
         "name": dns_zones.qualified(args.name),
         "type": args.type,
-        "records": [dns_zones.record(args.type, one) for one in args.values],
+        "records": dns_zones.records(zone["name"], args.type, args.values),
     }
     if args.ttl is not None:
         wanted["ttl"] = args.ttl

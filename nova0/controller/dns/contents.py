@@ -123,7 +123,8 @@ def _check_zone_size(size_bytes: int) -> None:
 def write(zone: ZoneRow, row: RecordSetRow, records: Records) -> RecordSetRow:
     """Store a record set that the caller has checked, as a part of the zone's current serial."""
     row.zone_id, row.project_id, row.serial = zone.id, row.project_id or zone.project_id, zone.serial
-    row.records, row.wire, row.count, row.size = [*records.values()], [*records], len(records), _size(row, records)
+    row.wire = [key.partition("#")[0] for key in records]
+    row.records, row.count, row.size = [*records.values()], len(records), _size(row, records)
     row.version += 1
     if row.version == 1:
         return RecordSetRow.create(**row.__data__)

@@ -49,7 +49,7 @@ def update(caller: Caller, zone_id: str, id: str, *, records: list[str] | None =
         for key, value in columns.items():
             setattr(row, key, value)
         return contents.put(
-            zone, row, dict(zip(row.wire, row.records, strict=True)) if parsed is None else parsed
+            zone, row, syntax.keyed(zip(row.wire, row.records, strict=True)) if parsed is None else parsed
         ), zone
 
     return caller.store.write(closure)

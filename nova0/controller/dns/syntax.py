@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from typing import Any
 
 import dns.name
@@ -15,7 +16,9 @@ from nova0.controller.errors import BadRequest
 TYPES = ("A", "AAAA", "CAA", "CERT", "CNAME", "DS", "HINFO", "HTTPS", "LOC", "MX", "NAPTR", "NS", "PTR", "RP", "SPF",
          "SRV", "SSHFP", "SVCB", "TLSA", "TXT", "URI")  # fmt: skip
 MAX_NAME, MAX_TTL, MAX_RECORD = 254, 2**31 - 1, 8192
-Records = dict[str, str]  # Each key is a record in hexadecimal wire format, and its value is the user's text.
+# Each key is a record in hexadecimal wire format, and its value is the user's text. The key of a further spelling of
+# the same record ends with # and a number.
+Records = dict[str, str]
 _TLSA_BYTES = {1: 32, 2: 64}
 
 
@@ -71,17 +74,25 @@ def check_owner(zone: str, owner: str, type: str) -> None:
 
 
 def records(type: str, texts: list[str]) -> Records:
-    """Parse records in presentation format, and drop duplicates."""
-    found: Records = {}
-    for text in texts:
+    """Parse records in presentation format, and drop those whose text is repeated."""
+    found = []
+    for text in dict.fromkeys(texts):
         try:
             if len(text) > MAX_RECORD:
                 raise ValueError(f"it has more than {MAX_RECORD} characters")
-            found.setdefault(to_wire(_parse(type, text)), text)
+            found.append((to_wire(_parse(type, text)), text))
         except dns.name.NeedAbsoluteNameOrOrigin:
             raise invalid(f"The name in the {type} record {text[:80]!r} needs a trailing dot") from None
         except Exception as error:  # noqa: BLE001 - dnspython also raises OverflowError, struct.error and others.
             raise invalid(f"{text[:80]!r} is not a valid {type} record: {str(error)[:200].rstrip('.')}") from None
+    return keyed(found)
+
+
+def keyed(pairs: Iterable[tuple[str, str]]) -> Records:
+    """Return the records with these wire formats and texts."""
+    found: Records = {}
+    for wire, text in pairs:
+        found[f"{wire}#{len(found)}" if wire in found else wire] = text
     return found
 
 

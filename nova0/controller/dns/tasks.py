@@ -14,7 +14,7 @@ from nova0.system.fair_share import Slots, SlotsBusy
 from nova0.system.threads import offload
 
 MAX_TASKS = 100  # A project keeps this many of its latest tasks.
-MAX_WARNINGS = 10
+MAX_WARNINGS = 30
 _imports = Slots(8)  # Each import keeps its file in memory. One project gets four of these slots.
 _parsers, _exports = Slots(2), Slots(2)
 
@@ -26,9 +26,6 @@ def import_zone(caller: Caller, raw: bytes, name: str = "", **columns: Any) -> Z
     def closure() -> ZoneTaskRow:
         zone = zones.insert(caller, found.spelling, found.email, ttl=found.ttl, **columns)
         contents.insert(zone, encoded)
-        warnings = sorted(found.warnings, key=lambda one: one.count("."))  # Those without a name come first.
-        if rest := warnings[MAX_WARNINGS:]:
-            warnings[MAX_WARNINGS:] = [f"{len(rest)} more names lack a trailing dot."]
         message = " Warning: ".join([f"{zone.spelling} imported", *warnings])
         return _record(caller, "import", zone_id=zone.id, message=message)
 
@@ -39,6 +36,7 @@ def import_zone(caller: Caller, raw: bytes, name: str = "", **columns: Any) -> Z
                 found = offload(zone_file.read, raw, name, partial(quotas.check, caller.project_id, limits))
                 sets = [one for by_type in found.sets.values() for one in by_type.values()]
                 encoded = offload(contents.encode, sets, found.ttl)
+                warnings = offload(_most_important, found.warnings)
             return caller.store.write(closure)
     except SlotsBusy:
         raise ApiError(429, "Too many imports are running. Try again.", headers={"Retry-After": "5"}) from None
@@ -77,6 +75,14 @@ def find(caller: Caller, kind: str, id: str) -> ZoneTaskRow:
     if row is None or row.kind != kind or not caller.context.can_see(row.project_id):
         raise zones.not_found(f"Zone {kind.title()}")
     return row
+
+
+def _most_important(warnings: set[str]) -> list[str]:
+    """Return the warnings about skipped records first, and then those that apply to the whole file."""
+    found = sorted(warnings, key=lambda one: (not one.startswith("Skipped"), one.count("."), one))
+    if rest := found[MAX_WARNINGS:]:
+        found[MAX_WARNINGS:] = [f"There are {len(rest)} more warnings."]
+    return found
 
 
 def _exportable(caller: Caller, zone_id: str) -> ZoneRow:

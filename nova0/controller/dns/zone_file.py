@@ -1,27 +1,30 @@
-"""Reads and writes zone files with dnspython, including the dialects of Cloudflare and Route 53."""
+"""Reads and writes zone files in the dialects of BIND, Windows DNS, Cloudflare and Route 53."""
 
 from __future__ import annotations
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
 import dns.exception
-import dns.name
-import dns.rdataclass
-import dns.tokenizer
-import dns.zonefile
+import dns.rdata
 
 from nova0.controller.dns import contents, syntax
 from nova0.controller.dns.syntax import Records
 from nova0.controller.dns.tables import RecordSetRow, ZoneRow, spelled
-from nova0.system import user_text
+from nova0.controller.dns.zone_reader import Entry, Reader
+from nova0.controller.errors import BadRequest
+from nova0.system import dns_text, user_text
 
 MAX_BYTES, MAX_RECORDS, MAX_LINE = 8 << 20, 100_000, 40_000
 DEFAULT_TTL_S, CLOUDFLARE_AUTO_TTL_S = 3600, 300
-_WITH_TARGET = ("CNAME", "MX", "NS", "PTR", "SRV")
+MAX_NAMED = 100  # A warning names this many skipped records.
+_VALIDATED = (*syntax.TYPES, "SOA", "AFSDB", "DHCID", "DNAME", "KX", "OPENPGPKEY", "RT")
+# With these errors, dnspython refuses a record that BIND loads.
+_STRICTER_THAN_BIND = re.compile("ECHConfig|AliasMode|IDNA|digest type 0|cannot be empty|with matching type")
+_DIGEST_TYPES = {"SHA1": "1", "SHA256": "2", "GOST": "3", "SHA384": "4"}
 _DNSSEC = ("RRSIG", "NSEC", "NSEC3", "NSEC3PARAM", "DNSKEY", "CDS", "CDNSKEY", "ZONEMD", "TYPE65534")
 
 
@@ -49,10 +52,52 @@ def read(raw: bytes, name: str = "", check_quotas: Callable[..., None] | None = 
     `name` is needed if the file has none. `check_quotas` receives the amounts that `quotas.check` takes.
     """
     text = user_text.decode(raw)
-    lines, found, origin = text.content.split("\n"), ZoneFile(name and syntax.name(name), name), name
+    if not text.content.strip():
+        raise ValueError("the file is empty")
+    found, written = ZoneFile(name and syntax.name(name), name), text.content.split("\n")
+    lines = [_repaired(number, line, text, found.warnings) for number, line in enumerate(written, 1)]
+    origin = _settle_origin(lines, name)
+    collector = _Collector(
+        found, check_quotas, is_from_cloudflare=bool(re.search(r"ns\.cloudflare\.com|cf_tags=", text.content))
+    )
+    content = "\n".join(lines)
+    reader = Reader(content, origin)
+    try:
+        found.spelling = _name_in_soa(reader, name) or origin
+        found.name, reader = syntax.name(found.spelling), Reader(content, origin)
+        for entry in _limited(reader):
+            collector.add(entry)
+    except Exception as error:  # noqa: BLE001 - dnspython also raises OverflowError, struct.error and others.
+        cause = str(error)[:300].rstrip(".") or "the syntax is invalid"
+        if "\N{NO-BREAK SPACE}" in re.split('[;"]', "".join(written[reader.line - 1 : reader.line]))[0]:
+            cause = "the line has a non-breaking space; replace it with an ordinary one"
+        raise ValueError(f"line {reader.line}: {cause}") from None
+    if not found.email:
+        raise ValueError(f"the file has no records in the zone {found.name}")
+    for reason, names in collector.skipped.items():
+        more = f" and {len(names) - MAX_NAMED} more" if len(names) > MAX_NAMED else ""
+        found.warnings.add(f"Skipped {', '.join(list(names)[:MAX_NAMED])}{more}: {reason.rstrip('.')}.")
+    _check_targets(found, collector.relative_targets, is_from_route53=".awsdns-" in text.content)
+    return found
+
+
+def _repaired(number: int, line: str, text: user_text.Text, warnings: set[str]) -> str:
+    """Return a line with plain quotes, and with escapes for the bytes of an unknown encoding."""
+    if len(line) > MAX_LINE:
+        raise ValueError(f"line {number}: the line has more than {MAX_LINE} characters")
+    if line.startswith("\\052"):  # Route 53 writes a wildcard in octal.
+        line = "*" + line[4:]
+    if (plain := dns_text.with_plain_quotes(line)) != line:
+        warnings.add(dns_text.QUOTES_WARNING)
+    if not text.is_guessed or (plain if '"' in plain else plain.partition(";")[0]).isascii():
+        return plain
+    warnings.add(f"Line {number} is not in UTF-8. Its text was stored in Windows-1252.")
+    return "".join(chr(byte) if byte < 128 else f"\\{byte}" for byte in plain.encode("cp1252", "replace"))
+
+
+def _settle_origin(lines: list[str], origin: str) -> str:
+    """Return the origin of the first line, and add the trailing dot where a line names the zone without one."""
     for index, line in enumerate(lines):
-        if problem := _problem(line, text.is_guessed):
-            raise ValueError(f"line {index + 1}: {problem}")
         written = line.partition(";")[0].split()
         words = [one.lower() for one in written]
         if words[:1] == ["$origin"] and len(words) == 2:
@@ -62,129 +107,157 @@ def read(raw: bytes, name: str = "", check_quotas: Callable[..., None] | None = 
             origin = origin or written[0].removesuffix(".") + "."
             if origin.lower() == f"{words[0]}.":  # Cloudflare omits the trailing dot of this one name.
                 lines[index] = origin + line[len(words[0]) :]
-        elif line.startswith("\\052"):  # Route 53 writes a wildcard in octal.
-            lines[index] = "*" + line[4:]
+        elif not origin and (header := re.match(r";\s+Database file \S+ for .*?(\S+?)(?: zone)?\.\s*$", line[:600])):
+            origin = f"{header[1]}."  # Windows DNS names the zone only in this comment.
         elif words and not origin and not line[0].isspace() and line[0] != "$" and not words[0].endswith("."):
             break  # A later $ORIGIN does not say what this relative name belongs to.
-    if not text.content.strip():
-        raise ValueError("the file is empty")
     if not origin:
         raise ValueError("the file does not name its zone: add an $ORIGIN line, or give the name with --zone")
-    tokens = _Tokenizer("\n".join([*lines, ""]))
-    collector = _Collector(
-        found, origin, check_quotas, is_from_cloudflare=bool(re.search(r"ns\.cloudflare\.com|cf_tags=", text.content))
-    )
-    reader = dns.zonefile.Reader(
-        tokens, dns.rdataclass.IN, collector, allow_directives={"$ORIGIN", "$TTL", "$GENERATE"}
-    )
-    try:
-        reader.current_origin = reader.last_name = dns.name.from_text(origin)
-        reader.read()
-    except Exception as error:  # noqa: BLE001 - dnspython also raises OverflowError, struct.error and others.
-        cause = re.sub(r"^<string>:[0-9]+: ", "", str(error))[:300].rstrip(".") or "the syntax is invalid"
-        if tokens.type and isinstance(error, dns.exception.SyntaxError):
-            cause = f"the {tokens.type} record is invalid ({cause})"
-        raise ValueError(f"line {tokens.last_line}: {cause}") from None
-    if not found.email:
-        raise ValueError("the file has no records")
-    _check_targets(found, set(text.content.lower().split()), is_from_route53=".awsdns-" in text.content)
-    return found
+    if origin != ".":
+        syntax.name(origin)
+    return origin
 
 
-def _check_targets(found: ZoneFile, words: set[str], *, is_from_route53: bool) -> None:
+def _name_in_soa(reader: Reader, wanted: str) -> str:
+    """Return the zone's name, or "" without an SOA record. Raise ValueError if the file is for another zone."""
+    other, line = "", 0
+    for name in (one.owner.to_text() for one in _limited(reader) if one.type == "SOA"):
+        if wanted.lower() in ("", name.lower()):
+            return wanted or name
+        other, line = name, reader.line
+    if other:
+        reader.line = line
+        raise ValueError(f"the SOA record is for {other} and not for {wanted}")
+    return ""
+
+
+def _limited(reader: Reader) -> Iterator[Entry]:
+    size = 0
+    for count, entry in enumerate(reader, 1):
+        if count > MAX_RECORDS or (size := size + len(entry.data)) > MAX_BYTES:
+            raise ValueError(f"the zone has more than {MAX_RECORDS} records or {MAX_BYTES >> 20} MiB")
+        yield entry
+
+
+def _check_targets(found: ZoneFile, relative: set[str], *, is_from_route53: bool) -> None:
     """Find the relative targets with several labels that name no record. Route 53 treats those as full names."""
-    for row, records in (one for sets in found.sets.values() for one in sets.values() if one[0].type in _WITH_TARGET):
-        for wire, text in list(records.items()):
-            target = text.split()[-1].lower()
-            written = target.removesuffix(f".{found.name}")
-            if target in found.sets or written == target or "." not in written or written not in words:
+    for row, records in (one for sets in found.sets.values() for one in sets.values()):
+        for wire, text in list(records.items()) if row.type in dns_text.TARGET_INDEX else ():
+            words, index = text.split(" "), dns_text.TARGET_INDEX[row.type]
+            target = words[index].lower()
+            if target in found.sets or target not in relative:
                 continue
-            if is_from_route53:
+            if is_from_route53 and syntax.is_within(target, found.name):
                 del records[wire]
-                records.update(syntax.records(row.type, [text[: -len(found.name)]]))
-                found.warnings.add(f"The target {written} was read as a full name, as Route 53 does.")
+                words[index] = words[index][: -len(found.name)]
+                records.update(syntax.records(row.type, [" ".join(words)]))
+                found.warnings.add(f"The target {words[index][:-1]} was read as a full name, as Route 53 does.")
             else:
                 found.warnings.add(f"A trailing dot may be missing in {target}")
 
 
-def _problem(line: str, has_unknown_encoding: bool) -> str:
-    if len(line) > MAX_LINE:
-        return f"the line has more than {MAX_LINE} characters"
-    if "\N{NO-BREAK SPACE}" in re.split('[;"]', line)[0]:
-        return "the line has a non-breaking space; replace it with an ordinary one"
-    words = line.upper().split()
-    if words[:1] == ["$INCLUDE"]:
-        return "$INCLUDE is not allowed; paste the other file into this one"
-    if words[:1] == ["$GENERATE"] and re.search(r",[0-9]{3}", line):
-        return "the width in $GENERATE is too large"
-    if " AWS ALIAS " in f"{' '.join(words[:4])} " and not line.lstrip().startswith(";"):
-        return "an alias works only in Route 53; replace it with A, AAAA or CNAME records"
-    if has_unknown_encoding and not line.isascii() and not ('"' not in line and line.partition(";")[0].isascii()):
-        return "the text is not in UTF-8"
-    return ""
+def _parse(entry: Entry) -> Any:
+    """Return a record's data, or None for a rare type. Raise BadRequest if only BIND accepts it, else ValueError."""
+    if entry.type not in _VALIDATED:
+        return None
+    words = entry.data.split(" ")
+    if entry.type in ("CERT", "DS"):  # BIND accepts more names in place of the numbers.
+        words[:3] = [_DIGEST_TYPES.get(one.replace("-", ""), one) for one in map(str.upper, words[:3])]
+    try:
+        return dns.rdata.from_text("IN", entry.type, " ".join(words), entry.origin, relativize=False)
+    except dns.exception.DNSException as error:
+        if _STRICTER_THAN_BIND.search(str(error)):
+            raise BadRequest(str(error)[:100]) from None
+        raise ValueError(f"the {entry.type} record is invalid ({str(error)[:200].rstrip('.')})") from None
 
 
-class _Tokenizer(dns.tokenizer.Tokenizer):
-    """Remembers the current line and record type. The library's errors can name the next line, and omit the type."""
+class _Collector:
+    """Checks each record as it is read. It skips the valid records that nova0 cannot serve."""
 
-    last_line, type = 1, ""
+    def __init__(self, found: ZoneFile, check_quotas: Callable[..., None] | None, *, is_from_cloudflare: bool) -> None:
+        self._found, self._is_from_cloudflare = found, is_from_cloudflare
+        self._check_quotas, self._set_bytes, self._distinct = check_quotas, Counter[tuple[str, str]](), 0
+        self.skipped: dict[str, dict[str, None]] = defaultdict(dict)  # Each reason has its records in order.
+        self.relative_targets: set[str] = set()  # The file has these names with several labels but no trailing dot.
 
-    def get(self, want_leading: bool = False, want_comment: bool = False) -> dns.tokenizer.Token:
-        is_new, line = self.ungotten_token is None, self.line_number
-        if is_new and want_leading:
-            self.last_line, self.type = line, ""
-        token = super().get(want_leading, want_comment)
-        if is_new and token.is_identifier():
-            self.last_line = self.line_number - (self.ungotten_char == "\n")
-            if not (self.type or want_leading) and token.value.upper() in (*syntax.TYPES, "SOA"):
-                self.type = token.value.upper()
-        return token
-
-
-class _Collector(dns.zonefile.RRsetsReaderTransaction):
-    """Checks each record as it is read. The library's own zone would drop foreign names and duplicate CNAMEs."""
-
-    def __init__(
-        self, found: ZoneFile, origin: str, check_quotas: Callable[..., None] | None, *, is_from_cloudflare: bool
-    ) -> None:
-        super().__init__(dns.zonefile.RRSetsReaderManager(), True, False)
-        self._found, self._origin, self._is_from_cloudflare = found, origin, is_from_cloudflare
-        self._check_quotas, self._set_bytes = check_quotas, Counter[tuple[str, str]]()
-        self._count = self._bytes = self._distinct = 0
-
-    def add(self, *args: Any) -> None:
-        owner, ttl, record = args
-        found, spelling, type = self._found, owner.to_text(), record.rdtype.name
-        name = syntax.name(spelling, allows_wildcard=True)
-        self._count, self._bytes = self._count + 1, self._bytes + len(text := record.to_text(chunksize=0))
-        if self._count > MAX_RECORDS or self._bytes > MAX_BYTES:
-            raise ValueError(f"the zone has more than {MAX_RECORDS} records or {MAX_BYTES >> 20} MiB")
-        if ttl > syntax.MAX_TTL:
-            raise ValueError(f"the TTL is greater than {syntax.MAX_TTL}")
-        if not found.name:
-            found.spelling = spelling if type == "SOA" else self._origin
-            found.name = syntax.name(found.spelling)
+    def add(self, entry: Entry) -> None:
+        found, spelling, type = self._found, entry.owner.to_text(), entry.type
+        name = spelling.lower()
+        try:
+            record = _parse(entry)
+        except BadRequest as error:
+            return self._skip(entry, error.message)
+        if not syntax.is_within(name, found.name):
+            return self._skip(entry, f"the name is outside the zone {found.name}")
         found.email = found.email or f"hostmaster@{found.name[:-1]}"
         if type == "SOA":
-            if name != found.name:
-                raise ValueError(f"the SOA record is for {name} and not for {found.name}")
-            found.ttl = ttl
-            if len(labels := record.rname.labels) > 2:
-                found.email = (labels[0] + b"@" + b".".join(labels[1:-1])).decode(errors="replace")
-                syntax.mailbox(found.email)
+            self._take_soa(name, self._ttl(entry), record.rname.labels)
         elif type in _DNSSEC:
             found.warnings.add("The DNSSEC records were skipped, because nova0 does not sign zones.")
-        elif (name, type) != (found.name, "NS"):
-            if "cf-proxied:true" in (comment := record.rdcomment or "") or "AWS routing=" in comment:
-                found.warnings.add("Records with a proxy or a routing policy were imported as plain records.")
-            if name.endswith(found.name * 2):
-                found.warnings.add(f"A trailing dot may be missing in {name}")
-            ttl = CLOUDFLARE_AUTO_TTL_S if ttl == 1 and self._is_from_cloudflare else ttl
-            self._collect(spelling, ttl, record, text)
+        elif (name, type) != (found.name, "NS") and (wire := self._encode(entry, name, record)):
+            self._warn(entry, name)
+            self._collect(spelling, self._ttl(entry), type, wire, record.to_text(chunksize=0))
+        return None
 
-    def _collect(self, spelling: str, ttl: int, record: Any, text: str) -> None:
+    def _skip(self, entry: Entry, reason: str) -> None:
+        self.skipped[reason][f"{entry.owner.to_text(omit_final_dot=True)[:100]} {entry.type}"] = None
+
+    def _encode(self, entry: Entry, name: str, record: Any) -> str | None:
+        """Return a record in wire format, or skip it if the API would refuse it too."""
+        reason = f"nova0 does not support the type {entry.type}"
+        if entry.type in syntax.TYPES:
+            try:
+                reason = "nova0 supports only letters, digits, hyphens, underscores and a leading * in a name"
+                syntax.name(name, allows_wildcard=True)
+                reason = ""
+                if entry.type == "TLSA":
+                    syntax.check_owner(self._found.name, name, entry.type)
+                return syntax.to_wire(record)
+            except (BadRequest, ValueError) as error:
+                reason = reason or str(error)
+        self._skip(entry, reason)
+        return None
+
+    def _ttl(self, entry: Entry) -> int:
+        if entry.ttl > syntax.MAX_TTL:
+            self._found.warnings.add(f"A TTL above {syntax.MAX_TTL} was read as 0, as BIND does.")
+            return 0
+        return CLOUDFLARE_AUTO_TTL_S if entry.ttl == 1 and self._is_from_cloudflare else entry.ttl
+
+    def _take_soa(self, name: str, ttl: int, contact: tuple[bytes, ...]) -> None:
+        found = self._found
+        if name != found.name:
+            raise ValueError(f"the SOA record is for {name} and not for {found.name}")
+        found.ttl = ttl
+        if len(contact) > 2:
+            email = (contact[0] + (b"." if b"@" in contact[0] else b"@") + b".".join(contact[1:-1])).decode("latin-1")
+            try:
+                syntax.mailbox(email)
+                found.email = email
+            except BadRequest:
+                found.warnings.add(f"The SOA record has no valid email address, so the contact is {found.email}.")
+
+    def _warn(self, entry: Entry, name: str) -> None:
+        """Add a warning for each sign that a record does not mean what its author intended."""
+        warnings, words = self._found.warnings, entry.data.split(" ")
+        if "cf-proxied:true" in entry.comment or "AWS routing=" in entry.comment:
+            warnings.add("Records with a proxy or a routing policy were imported as plain records.")
+        if name.endswith(self._found.name * 2):
+            warnings.add(f"A trailing dot may be missing in {name}")
+        if words[0] == "\\#":
+            return
+        if entry.type in ("TXT", "SPF") and len(words) > 1 and '"' not in entry.data:
+            warnings.add(f"The text of {name} has no double quotes, so clients read it without its spaces.")
+        if entry.type in dns_text.TARGET_INDEX:
+            target = words[dns_text.TARGET_INDEX[entry.type]]
+            if doubt := dns_text.doubt(target):
+                warnings.add(doubt)
+            elif "." in target and not target.endswith("."):
+                self.relative_targets.add(f"{target}.{entry.origin}".lower())
+
+    def _collect(self, spelling: str, ttl: int, type: str, wire: str, text: str) -> None:
         name = spelling.lower()
-        type, sets = record.rdtype.name, self._found.sets[name]
+        sets = self._found.sets[name]
         if type not in sets:
             syntax.check_owner(self._found.name, name, type)
             contents.check_neighbors(name, type, list(sets))
@@ -192,7 +265,7 @@ class _Collector(dns.zonefile.RRsetsReaderTransaction):
         row, records = sets[type]
         if row.ttl != ttl:
             self._found.warnings.add("Records with the same name and type got the lowest of their TTLs.")
-        if (wire := syntax.to_wire(record)) not in records:
+        if wire not in records:
             self._distinct += 1
             self._set_bytes[name, type] += contents.message_bytes(wire)
         row.ttl, records[wire] = min(row.ttl or 0, ttl), text

@@ -43,7 +43,9 @@ def create_import(request: Request) -> dict[str, Any]:
         raw = body.pop("zonefile").encode()
     else:
         raise ApiError(415, "The Content-Type must be text/dns or application/json.")
-    return _view(request, tasks.import_zone(request, raw, request.query.get("name") or "", **body))
+    task = tasks.import_zone(request, raw, request.query.get("name") or "", **body)
+    # Designate always answers PENDING, but `nova0 dns import` of earlier releases needs an error in this answer.
+    return _view(request, task) | ({} if task.status == "ERROR" else {"status": "PENDING"})
 
 
 @route("POST", "/zones/<zone_id>/tasks/export", needs="member", success=202, also=(413,), returns=RESOURCE)
