@@ -20,7 +20,11 @@ def confirm(question: str, yes: bool) -> None:
 
 def agrees(question: str) -> bool:
     """Ask a yes-or-no question on the terminal. The default is no."""
+    prompt = f"{question} [y/N] "
+    if not sys.stdout.isatty():  # A program reads the output, and the user would not see the question.
+        print(prompt, end="", file=sys.stderr, flush=True)
+        prompt = ""
     try:
-        return input(f"{question} [y/N] ").strip().lower() in ("y", "yes")
+        return input(prompt).strip().lower() in ("y", "yes")
     except EOFError:
         return False

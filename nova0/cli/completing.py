@@ -140,6 +140,7 @@ KINDS: dict[str, Callable[[], list[str]]] = {
     "SNAPSHOT": _listed("block-storage", "/snapshots", "snapshots"),
     "PROFILE": _listed("nova0", "/profiles", "profiles"),
     "BALANCER": _listed("load-balancer", "/loadbalancers", "loadbalancers"),
+    "SECRET": _listed("key-manager", "/secrets?limit=100", "secrets"),
     "IMAGE": _images,
     "KEY": _keys,
     "HOST": _hosts,

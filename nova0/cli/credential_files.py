@@ -41,6 +41,21 @@ def secret(path: str | None, prompt: str) -> str:
     return lines[0]
 
 
+def payload(path: str) -> bytes:
+    """Return the exact bytes of a file. With "-", prompt or read standard input."""
+    if path != "-":
+        return _read(path)
+    return getpass("Secret: ").encode() if sys.stdin.isatty() else sys.stdin.buffer.read(MAX_BYTES + 1)
+
+
+def pem(path: str) -> str:
+    """Return the text of a PEM file, including any private key."""
+    with suppress(user_text.TextError):
+        if "-----BEGIN " in (text := user_text.decode(_read(path)).content):
+            return text
+    raise Failure(f"{path} is not in PEM format: it has no line that starts with -----BEGIN", code=2)
+
+
 def _read(path: str) -> bytes:
     try:
         with open(path, "rb") as file:

@@ -10,7 +10,7 @@ Words = tuple[str, ...]
 
 NOUNS = """
     server snapshot image volume network balancer dns flavor profile share backup backup-plan vpn cert host baremetal
-    agent controller guest cell class operation operator sso sso-rule ldap addon alert
+    agent controller guest cell class operation operator sso sso-rule ldap addon alert firewall secret
 """.split()  # noqa: SIM905
 SYNONYMS = {"create": "add", "add": "create", "delete": "rm", "rm": "delete", "list": "ls"}
 _SERVER_VERBS = "show rename copy start stop restart resize rebuild migrate rescue unrescue shelve unshelve expire"
@@ -33,6 +33,7 @@ _ALIASES = {
     **{f"ldap {verb}": f"sso {verb}" for verb in ("list", "show", "set", "check", "rm")},
     "network trace": "net trace",
     "volume backup create": "volume backup",
+    "volume snapshot create": "volume snapshot",
 }
 ALIASES = {tuple(alias.split()): tuple(command.split()) for alias, command in _ALIASES.items()}
 _OTHER_TOOLS = {  # Users of other tools try the words on the right.
@@ -41,6 +42,7 @@ _OTHER_TOOLS = {  # Users of other tools try the words on the right.
     "copy": ("clone",),
     "cp": ("file", "push", "pull", "scp"),
     "dns": ("zone", "recordset", "record"),
+    "firewall": ("security-group", "secgroup", "security", "sg"),
     "launch": ("create", "add", "boot", "run", "new"),
     "migrate": ("move",),
     "quota": ("limit", "limits"),

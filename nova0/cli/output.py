@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import argparse
 import json
 import os
 import sys
 import time
 from collections.abc import Iterable, Sequence
+from contextlib import AbstractContextManager, redirect_stdout
 from typing import Any
 
 from nova0.cli import terminal
@@ -18,6 +20,27 @@ PIPED_INTERVAL_S = 10.0  # Without a terminal, a long stage is printed again at 
 def show_json(value: Any) -> None:
     """One JSON document on standard output."""
     print(json.dumps(value, indent=2, default=str, ensure_ascii=False))
+
+
+def show_result(args: argparse.Namespace, value: Any, text: str) -> None:
+    """Print the result of a change: the value with --json, and otherwise the text."""
+    if args.json:
+        show_json(value)
+    else:
+        say(text)
+
+
+def show_details(args: argparse.Namespace, value: Any, fields: Iterable[tuple[str, Any]]) -> None:
+    """Print one resource: the value with --json, and otherwise the fields."""
+    if args.json:
+        show_json(value)
+    else:
+        show_fields(fields)
+
+
+def reserved_for_json(args: argparse.Namespace) -> AbstractContextManager[Any]:
+    """With --json, send everything that a block prints to standard error."""
+    return redirect_stdout(sys.stderr if args.json else sys.stdout)
 
 
 def show_table(

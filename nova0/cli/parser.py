@@ -41,8 +41,8 @@ GROUPS = {  # `nova0 help` shows the commands in this order.
     "Server management": "rename copy resize rebuild rescue unrescue cdrom shelve unshelve expire start-order "
     "import export",
     "Migration and evacuation": "migrate rebalance drain undrain fence evacuate-host",
-    "Cluster management": "hosts token join client login agents doctor down leave destroy enable evict guests store "
-    "restore status upgrade-check",
+    "Cluster management": "hosts token join client login logout agents doctor down leave destroy enable evict guests "
+    "store restore status upgrade-check",
     "High availability": "controllers standby",
     "Monitoring and configuration": "watch trace top ping net schedule metrics usage quota config manage aws "
     "tls version completion",
@@ -61,6 +61,7 @@ ABOUT = {  # verbs that are nothing without a second word
     "controller": "Inspect the controllers",
     "db": "Maintain the database",
     "dns": "Manage DNS zones and records",
+    "firewall": "Manage the security group rules of servers",
     "guest": "Inspect the guests on this machine",
     "host": "Manage compute hosts",
     "image": "Manage images",
@@ -73,6 +74,7 @@ ABOUT = {  # verbs that are nothing without a second word
     "operator": "Manage operator keys, which grant access to every host",
     "profile": "Store options for new servers",
     "schedule": "Analyze scheduling decisions",
+    "secret": "Store passwords, keys and certificates",
     "server": "Manage servers",
     "share": "Share host directories and USB devices with servers",
     "sso": "Manage identity providers for single sign-on",

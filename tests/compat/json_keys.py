@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import importlib
+import io
 import json
 import os
 import shlex
@@ -22,6 +23,7 @@ from typing import IO, Any
 from unittest import mock
 
 from nova0.cli import compat, main
+from nova0.cli.cloud.cloud import Cloud
 from tests.compat.interface import Interface
 from tests.compat.listing import REPO
 from tests.iscsi import LUN, Nas
@@ -140,7 +142,8 @@ def run_everything(cli: Scenario) -> None:
     Path("token").write_text(cli.json("token")["token"])
     with contextlib.closing(Nas(Path.cwd())) as nas:
         words = ("--token-file", os.path.abspath("token"), "--fake", "--daemon", "--host", second.name)
-        second.run("join", *words, NOVA0_VOLUME_BACKENDS=f"auto,nas:iscsi:{nas.settings}")
+        joined = second.run("join", *words, "--json", NOVA0_VOLUME_BACKENDS=f"auto,nas:iscsi:{nas.settings}")
+        cli.collect("join", json.loads(joined.stdout))
         wait_until(lambda: cli.run("manage service list").count("enabled") >= 2, "the second host has registered")
         cli.each(f"volume manage media nas {LUN}\nvolume unmanage media")
     _servers(cli)
@@ -151,7 +154,9 @@ def run_everything(cli: Scenario) -> None:
     _volumes(cli)
     _administration(cli)
     cli.each("standby add lab2\nstandby status\ncontrollers\ntls status\naddon list")
-    cli.run("standby rm")
+    cli.json("standby rm")
+    _clients(cli)
+    _with_stand_ins(cli)
     cli.json(f"alert add http://127.0.0.1:{free_port()}/")
     cli.json("alert test", codes=(1,))
     cli.each("alert list\nalert show webhook\nalert mute\nalert rm webhook")
@@ -184,6 +189,7 @@ def _servers(cli: Scenario) -> None:
         snapshot web copy
         snapshot create web monday
         snapshot list web
+        snapshot show web monday
         snapshot restore web monday --yes
         snapshot rm web monday
         shelve web
@@ -202,6 +208,7 @@ def _servers(cli: Scenario) -> None:
         balancer create front --port 80 web
         balancer add front db
         balancer remove front db
+        balancer set front --port 81
         balancer list
         balancer show front
         balancer delete front --yes
@@ -237,9 +244,24 @@ def _servers(cli: Scenario) -> None:
         import disk.raw imported --yes
         cdrom web --eject
         rm imported
+        image rm extra
+        host show lab1
+        start-order web 1
+        firewall list
+        secret create web certificate.pem
+        secret list
+        secret show web
+        secret rm web --yes
     """)
     _logins(cli)
-    cli.run("undrain lab2")
+    cli.json("undrain lab2")
+    cli.json(f"cert revoke {cli.json('cert')[0]['serial']}")
+    cli.json(f"firewall rm {cli.json('firewall add web 443')['id']}")
+    done = next(one["id"] for one in cli.json("operation list") if one["kind"] == "drain")
+    cli.json(f"operation wait {done}")
+    ask = Cloud.ask  # No operation of a simulated host lasts long enough, so the request to cancel it is left out.
+    with mock.patch.object(Cloud, "ask", lambda *given, **more: "POST" in given or ask(*given, **more)):
+        cli.json(f"operation cancel {done}")
     cli.run("flavor add big --cpus 8 --memory 60G --disk 1G")
     cli.run("manage quota admin cores=-1 ram=-1")
     for name in ("big1", "big2"):
@@ -269,6 +291,34 @@ def _logins(cli: Scenario) -> None:
     with mock.patch.object(secure_shell, "command_line", return_value=["true"]):
         cli.each("shell web\ncp disk.raw web:")
         cli.collect("exec", json.loads(cli.run("exec --json web uname")))
+
+
+def _clients(cli: Scenario) -> None:
+    own = {"OS_CLIENT_CONFIG_FILE": os.path.abspath("laptop.yaml")}
+    with mock.patch("sys.stdin", io.StringIO(cli.json("client --local")["credentials"])):
+        url = cli.json("client add --name laptop", **own)["url"]
+    auth = {"auth_url": f"{url}/identity/v3", "application_credential_id": "0", "application_credential_secret": "0"}
+    Path("laptop.yaml").write_text(json.dumps({"clouds": {"laptop": {"auth": auth, "nova0_login": url}}}))
+    cli.json("logout --name laptop", **own)
+
+
+def _with_stand_ins(cli: Scenario) -> None:
+    """Run the commands whose work needs systemd, packages, a CA or the loss of the controller, without that work."""
+    from nova0.cli.cluster import tls
+
+    call = tls.call
+    with (
+        mock.patch("nova0.host.virt.redfish.boot_iso.build"),
+        mock.patch("nova0.host.image.debian.build"),
+        mock.patch("nova0.cli.cluster.promotion.promote"),
+        mock.patch.object(tls, "call", lambda args, method, **more: call(args, "status")),
+    ):
+        cli.each("node build\nimage build debian --output built\nstandby promote\ntls acme --off\ntls renew")
+    with (
+        mock.patch.multiple("nova0.cli.machine.unit", runs_systemd=mock.DEFAULT, enable=mock.DEFAULT),
+        mock.patch("os.geteuid", return_value=0),
+    ):
+        cli.json("enable")
 
 
 def _oidc(cli: Scenario) -> None:
@@ -316,9 +366,11 @@ def _shares(cli: Scenario) -> None:
         share create media /mnt --read-only --host {host}
         share attach media media --restart
         share list
+        share show media
         share detach media media --restart
     """)
-    cli.run("share delete media")
+    assert "/mnt" in cli.run("share show media")
+    cli.json("share rm media")
     cli.run("rm media")
 
 
@@ -341,6 +393,10 @@ def _volumes(cli: Scenario) -> None:
         volume snapshot data before
         volume list --snapshots
         volume revert data --yes
+        volume snapshot data spare
+        volume snapshot list
+        volume snapshot show spare
+        volume snapshot rm spare --yes
         volume backup data monday
         volume backups
         volume restore monday restored
@@ -353,6 +409,7 @@ def _volumes(cli: Scenario) -> None:
     for plan in (own["id"], whole["id"]):
         cli.each(f"backup-plan run {plan}\nbackup-plan set {plan} --keep 2\nbackup-plan show {plan}")
     cli.each("backup-plan\nbackup-plan restore web --list\nbackup-plan restore web --yes")
+    cli.json(f"backup-plan rm {cli.json('backup-plan add --volume data')['id']}")
 
 
 def _administration(cli: Scenario) -> None:
@@ -370,6 +427,7 @@ def _administration(cli: Scenario) -> None:
         class rm os101 --yes
         operation list
         manage db version
+        manage db sync-clock --yes
         manage db purge --days 0 --dry-run
         manage db archive deleted.jsonl --days 0 --yes
         manage flavor create big --vcpus 4 --ram 8192 --disk 40
@@ -399,6 +457,7 @@ def _administration(cli: Scenario) -> None:
         store files
         adopt
     """)
+    cli.json(f"backup rm backups {cli.json('backup list backups')['backups'][0]['name']} --yes")
     cli.each("doctor --fake\nstatus\nupgrade-check", codes=(0, 1, 2))
     cli.each("restore backup.tar --yes\nmanage db sync", NOVA0_STATE_PATH=os.path.abspath("restored"))
 
@@ -417,6 +476,7 @@ def _mesh(cli: Scenario) -> None:
         operator create ann --out ann.key
         operator list
         operator renew --key ann.key
+        operator revoke ann --yes
     """)
     cli.found |= {f"metric {family['name']}" for family in cli.json("metrics lab1/controller")}
 
@@ -424,12 +484,12 @@ def _mesh(cli: Scenario) -> None:
 def _loss_of_a_host(cli: Scenario, second: Machine) -> None:
     with cli.watching("server", "cast", "member"):
         cli.json("launch tiny stranded --host lab2 --network private")
-        cli.run("down", **second.environment)
+        cli.json("down", **second.environment)
     cli.each("""
         evict lab2 --yes
         evict --list
     """)
-    cli.run("fence lab2 --force")
+    cli.json("fence lab2 --force")
     cli.each("evacuate-host lab2 --yes")
 
 
@@ -440,9 +500,12 @@ def _bare_metal(cli: Scenario) -> None:
     joining = ("--token-file", os.path.abspath("token"), "--daemon", "--host", agent.name)
     try:
         agent.run("join", *joining, "--driver", "tests.baremetal.simulated:SimulatedDriver")
-        cli.run("node add one https://bmc.invalid/1 --class small", **agent.environment)
+        cli.json("node add one https://bmc.invalid/1 --class small", **agent.environment)
         cli.json("node list", **agent.environment)
-        agent.run("leave", "--purge", "--yes")
+        for line in ("node wipe one --yes", "node rm one"):
+            wait_until(lambda: cli.json("node list", **agent.environment)[0]["state"] == "available")
+            cli.json(line, **agent.environment)
+        cli.collect("leave", agent.json("leave", "--purge", "--yes"))
         assert not agent.state.exists(), "The nodes' credentials must be purged too."
     finally:
         agent.remove()
@@ -451,13 +514,17 @@ def _bare_metal(cli: Scenario) -> None:
 def _cells(cli: Scenario) -> None:
     east = Machine(cli.controller.folder.with_name("east"))
     try:
-        east.run("up", "--fake", "--daemon", "--public", "127.0.0.1", "--port", str(free_port()))
+        started = east.json("up", "--fake", "--daemon", "--public", "127.0.0.1", "--port", str(free_port()))
+        assert started["running"] and started["api_url"].startswith("https://127.0.0.1:")
+        cli.collect("up", started)
         Path("token").write_text(cli.json("cell token", **east.environment)["token"])
         cli.each("cell add east --token-file token\ncell list\nlaunch tiny far --cell east")
         cli.each("show far\nschedule explain far")
         cli.json("cell list", **east.environment)
         for line in ("disable east", "enable east", "weight east -5", "rm east --force"):
-            cli.run(f"cell {line}")
+            cli.json(f"cell {line}")
+        cli.each("cell token\ncell revoke", **east.environment)
+        assert not cli.json("destroy --purge --yes", **east.environment)["running"]
     finally:
         east.remove()
 

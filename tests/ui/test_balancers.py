@@ -4,6 +4,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.ui.browsers import SCREENS
+from tests.vm.test_balancer_tls import FIRST, SECOND
 
 API = "/load-balancer/v2/lbaas"
 
@@ -51,6 +52,40 @@ def test_a_load_balancer_is_created_changed_and_deleted(cloud, visit):
     expect(tab.main).to_contain_text("No load balancers yet")
     expect(reader.main.get_by_role("alert")).to_contain_text(created["id"])
     expect(reader.row("web2")).to_have_count(0)
+
+
+@pytest.mark.full
+def test_one_form_adds_https_and_renews_the_certificate(cloud, visit):
+    def submit(**files):
+        for name, data in files.items():
+            file = {"name": f"{name}.pem", "mimeType": "text/plain", "buffer": data}
+            tab.dialog.locator(f"[name={name}]").set_input_files(file)
+        tab.answer()
+
+    def listener():
+        expect(tab.dialog).to_have_count(0)
+        [found] = cloud.ask("GET", f"{API}/listeners?protocol=TERMINATED_HTTPS")["listeners"]
+        return found
+
+    cloud.running("shop1")
+    tab = visit()
+    tab.go("balancers")
+    tab.click("Create a load balancer")
+    tab.dialog.get_by_label("Forward to shop1").check()
+    tab.answer({"name": "shop", "ports": "80:8080"})
+    tab.click("Set up HTTPS")
+    submit(certificate=b"text")
+    expect(tab.dialog).to_contain_text("Choose a PEM file")
+    submit(certificate=FIRST.certificate.encode("utf-16"), key=SECOND.pem.removeprefix(SECOND.certificate).encode())
+    expect(tab.dialog).to_contain_text("certificate.pem for TLS. The private key does not match")
+    submit(key=FIRST.pem.removeprefix(FIRST.certificate).encode())
+    first = listener()
+    expect(tab.main.get_by_role("row").filter(has_text="443/https")).to_contain_text("8080")
+    tab.click("Set up HTTPS")
+    submit(certificate=SECOND.pem.encode())
+    assert listener()["default_tls_container_ref"] != first["default_tls_container_ref"]
+    assert cloud.ask("GET", "/key-manager/v1/secrets")["total"] == 0
+    tab.do("Delete")
 
 
 @pytest.mark.full

@@ -50,6 +50,11 @@ def test_a_full_name_is_recognized_in_a_zone_with_capital_letters(cloud, visit):
     tab.go(f"dns/{zone['id']}")
     tab.do("Add a record", {"name": "www.HomeLab.example", "records": "192.0.2.1"})
     expect(tab.row("www").get_by_role("cell").first).to_have_text("www")
+    tab.click("Add a record")
+    tab.answer({"name": "db", "type": "TXT", "records": "“word”"})
+    expect(tab.dialog).to_contain_text("typographic quotes")
+    tab.answer({"type": "CNAME", "records": "192.0.2.1."})
+    expect(tab.page.locator(".toasts")).to_contain_text("not a full host name")
     tab.do("Delete the zone")
 
 

@@ -14,7 +14,7 @@ from nova0.cli.backups.destinations import Opener
 from nova0.cli.backups.plans import Plan
 from nova0.cli.failure import Failure
 from nova0.cli.machine import settings
-from nova0.cli.output import say, show_json
+from nova0.cli.output import say, show_json, show_result
 from nova0.objects.backup_plan import Settings
 
 
@@ -48,7 +48,11 @@ def remove(args: argparse.Namespace, plan: Plan) -> int:
     with commands.controller(args) as client:
         client.ask("backups.remove", id=plan["id"])
     needs = ", which now need their recovery key," if plan["encrypted"] else ""
-    say(f"plan {plan['id'][:8]} is deleted; its backups{needs} are kept: see `nova0 backup list {plan['destination']}`")
+    show_result(
+        args,
+        {"removed": [plan["id"]]},
+        f"plan {plan['id'][:8]} is deleted; its backups{needs} are kept: see `nova0 backup list {plan['destination']}`",
+    )
     return 0
 
 

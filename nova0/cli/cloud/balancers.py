@@ -4,12 +4,18 @@ from __future__ import annotations
 
 import argparse
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
+from nova0.cli import credential_files
+from nova0.cli.cloud import key_manager
+from nova0.cli.cloud.balancer_options import HTTPS
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress, counted, say, show_json
 from nova0.cli.servers import servers
+from nova0.deprecation import warn_user
 
 SERVICE = "load-balancer"
 TIMEOUT_S = 120.0
@@ -41,12 +47,36 @@ def address_of(balancer: Overview) -> str:
 
 
 def ports_of(listeners: list[dict[str, Any]]) -> str:
-    ports = sorted((one["protocol_port"], one["protocol"].lower()) for one in listeners)
+    ports = sorted((one["protocol_port"], one["protocol"].lower().removeprefix("terminated_")) for one in listeners)
     return ", ".join(f"{port}/{protocol}" for port, protocol in ports)
 
 
 def server_ids(cloud: Cloud, names: list[str]) -> list[str]:
     return [servers.find(cloud, name)["id"] for name in names]
+
+
+@contextmanager
+def port_fields(cloud: Cloud, args: argparse.Namespace) -> Iterator[dict[str, Any]]:
+    """Yield the request's fields for the port options. A secret holds the certificate until the listener has a copy."""
+    fields: dict[str, Any] = {"ports": args.port} if args.port else {}
+    if args.check_path is not None:
+        fields["check_path"] = args.check_path
+    if not args.cert:
+        if args.key or any(one["protocol"] == HTTPS for one in args.port or ()):
+            raise Failure("HTTPS needs --cert FILE. If the servers handle TLS themselves, use a tcp port", code=2)
+        yield fields
+        return
+    paths = list(filter(None, (args.cert, args.key)))
+    secret = key_manager.store(cloud, "balancer-upload", "\n".join(map(credential_files.pem, paths)).encode())
+    try:
+        yield fields | {"certificate_ref": secret["secret_ref"]}
+    except Failure as failure:
+        raise Failure(failure.message.replace(secret["secret_ref"], " with ".join(paths)), failure.code) from failure
+    finally:
+        try:
+            cloud.delete(key_manager.SERVICE, f"/secrets/{secret['id']}")
+        except Failure:
+            warn_user(f"a temporary copy of the key remains: run `nova0 secret rm {secret['id']}`")
 
 
 def wait(cloud: Cloud, args: argparse.Namespace, balancer: Overview) -> Overview:

@@ -25,12 +25,23 @@ from nova0.cli.machine import kept_token
 COMPUTE_MICROVERSION = "2.37"
 VOLUME_MICROVERSION = "3.66"
 LOGIN_KEY = "nova0_login"  # An entry that `nova0 login` has written has the cloud's URL under this key.
-_VERSION_PATHS = {"identity": "/v3", "image": "/v2", "network": "/v2.0", "load-balancer": "/v2/lbaas", "dns": "/v2"}
+_VERSION_PATHS = {
+    "identity": "/v3",
+    "image": "/v2",
+    "network": "/v2.0",
+    "load-balancer": "/v2/lbaas",
+    "dns": "/v2",
+    "key-manager": "/v1",
+}
 UPLOADED_WITHIN_S = 600.0  # the last byte may wait for a slow disk, and for a look into the image
 
 
 class NotFound(Failure):
     """The API has no such thing."""
+
+
+class CredentialRefused(Failure):
+    """The cloud no longer accepts an application credential."""
 
 
 class Refused(Exception):
@@ -104,7 +115,7 @@ class Cloud:
         if answer.status_code == 401 and "application_credential_id" in auth:
             again = f"run `nova0 login {self.entry.get(LOGIN_KEY)} --name {self.name}`"
             advice = again if LOGIN_KEY in self.entry else "create a new one"
-            raise Failure(f"{self.name}: the application credential has expired or lost its access: {advice}")
+            raise CredentialRefused(f"{self.name}: the application credential has expired or lost its access: {advice}")
         if answer.status_code == 401 and "expired" not in reason(answer.content):
             raise Failure(
                 f"{self.name}: {url} does not accept the password in clouds.yaml: `nova0 up` on the controller "
@@ -267,7 +278,7 @@ def reason(body_text: str | bytes) -> str:
         return ""
     if not isinstance(body, dict):
         return ""
-    for key in ("faultstring", "message"):
+    for key in ("faultstring", "message", "description"):
         if key in body:
             return str(body[key])
     for value in body.values():

@@ -30,7 +30,7 @@ def call(args: argparse.Namespace, method: str, **arguments: Any) -> int:
     controllers.require_leader(args, settings.state_path(args))
     with mesh_door.local_node(args, ("controller",)) as node:
         status = node.ask(f"tls.{method}", TIMEOUT_S, **arguments)
-    if getattr(args, "json", False):
+    if args.json:
         output.show_json(status)
     else:
         output.show_fields(

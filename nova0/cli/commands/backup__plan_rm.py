@@ -7,6 +7,8 @@ Example:
 
 import argparse
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("plan", metavar="PLAN", help="plan ID, as shown by `nova0 backup-plan`")
@@ -14,6 +16,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.backups import plans
+    from nova0.cli.output import show_result
 
     cloud, plan = plans.find(args)
     if plans.is_for_cloud(plan):
@@ -22,8 +25,10 @@ def run(args: argparse.Namespace) -> int:
         return cloud_plans.remove(args, plan)
     cloud.delete("nova0", f"/backup-plans/{plan['id']}")
     where = "volume backups" if plan["makes"] == "backup" else "volume list --snapshots"
-    print(
+    show_result(
+        args,
+        {"removed": [plan["id"]]},
         f"plan {plan['id'][:8]} is deleted; its backups are kept: see `nova0 "
-        f"{where if plan['volume_id'] else 'image list'}`"
+        f"{where if plan['volume_id'] else 'image list'}`",
     )
     return 0

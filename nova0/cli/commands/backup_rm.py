@@ -9,6 +9,8 @@ import argparse
 
 from nova0.cli.backups import options
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("file", metavar="PATH", help=options.DESTINATION)
@@ -21,11 +23,12 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli import asking
     from nova0.cli.backups import maintenance
     from nova0.cli.backups.destinations import Opener
+    from nova0.cli.output import show_result
 
     repository = Opener(args, args.file).open()
     name = repository.up_to(args.name)[0]
     asking.confirm(f"Delete backup {name} from {repository.path}?", args.yes)
     freed = maintenance.remove(repository, name)
     space = "; its blocks stay until no other manifest is damaged" if freed is None else f", {freed / 1e6:.1f} MB"
-    print(f"deleted backup {name}{space}")
+    show_result(args, {"removed": [name], "freed_bytes": freed}, f"deleted backup {name}{space}")
     return 0

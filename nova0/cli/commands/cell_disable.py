@@ -7,6 +7,8 @@ Example:
 
 import argparse
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NAME", help="name of the cell")
@@ -14,8 +16,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud import cells
-    from nova0.cli.output import say
+    from nova0.cli.output import show_result
 
     cells.update(args, enabled=False)
-    say(f"{args.name} gets no new servers")
+    show_result(args, {"name": args.name, "enabled": False}, f"{args.name} gets no new servers")
     return 0

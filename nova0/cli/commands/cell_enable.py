@@ -7,6 +7,8 @@ Example:
 
 import argparse
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NAME", help="name of the cell")
@@ -14,8 +16,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud import cells
-    from nova0.cli.output import say
+    from nova0.cli.output import show_result
 
     cells.update(args, enabled=True)
-    say(f"{args.name} gets new servers again")
+    show_result(args, {"name": args.name, "enabled": True}, f"{args.name} gets new servers again")
     return 0

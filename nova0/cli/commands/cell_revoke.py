@@ -10,6 +10,8 @@ Example:
 
 import argparse
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """The command has no options of its own."""
@@ -17,8 +19,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud import cells
-    from nova0.cli.output import say
+    from nova0.cli.output import show_result
 
     cells.administrator(args).delete("nova0", "/cell-parent")
-    say("the parent no longer has access to this cloud")
+    show_result(args, {"revoked": ["parent"]}, "the parent no longer has access to this cloud")
     return 0

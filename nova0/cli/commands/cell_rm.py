@@ -9,6 +9,8 @@ Example:
 
 import argparse
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NAME", help="name of the cell")
@@ -17,10 +19,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud import cells
-    from nova0.cli.output import say
+    from nova0.cli.output import show_result
 
     cloud = cells.administrator(args)
     cloud.ask("DELETE", "nova0", cells.path_of(args.name), params={"force": str(args.force).lower()})
     cells.write_regions(cloud)
-    say(f"removed the cell {args.name}")
+    show_result(args, {"removed": [args.name]}, f"removed the cell {args.name}")
     return 0

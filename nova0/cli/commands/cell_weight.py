@@ -12,6 +12,8 @@ import argparse
 
 from nova0.cli import number
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NAME", help="name of the cell")
@@ -22,8 +24,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud import cells
-    from nova0.cli.output import say
+    from nova0.cli.output import show_result
 
     cells.update(args, weight_offset=args.offset)
-    say(f"{args.name} has the weight offset {args.offset:g}")
+    show_result(
+        args, {"name": args.name, "weight_offset": args.offset}, f"{args.name} has the weight offset {args.offset:g}"
+    )
     return 0

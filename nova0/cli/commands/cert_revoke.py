@@ -7,6 +7,8 @@ Example:
 
 import argparse
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("serial", metavar="SERIAL", help="serial number in hex, as `nova0 cert` or openssl prints it")
@@ -16,8 +18,8 @@ def run(args: argparse.Namespace) -> int:
     from urllib.parse import quote
 
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import say
+    from nova0.cli.output import show_result
 
     Cloud.of(args).delete("nova0", f"/certificates/{quote(args.serial, safe='')}")
-    say(f"revoked the certificate {args.serial}")
+    show_result(args, {"revoked": [args.serial]}, f"revoked the certificate {args.serial}")
     return 0

@@ -18,6 +18,8 @@ Example:
 
 import argparse
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--local", action="store_true", help="the command is for another user of this machine")
@@ -35,6 +37,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.failure import Failure
     from nova0.cli.machine import processes, settings
     from nova0.cli.machine.person import caller
+    from nova0.cli.output import show_json
 
     if args.kubernetes and args.with_key:
         raise Failure("--with-key cannot be combined with --kubernetes", code=2)
@@ -61,7 +64,11 @@ def run(args: argparse.Namespace) -> int:
             raise Failure(problem)
         print(f"nova0: {problem}", file=sys.stderr)  # Released scripts pass the line to a local user without --local.
     key = ssh_key.export(ssh_key.path_of(caller(), state_path)) if args.with_key else ""
-    print(f"nova0 client add <<< {client_entry.made(state_path, facts['api_url'], key)}")
+    credentials = client_entry.made(state_path, facts["api_url"], key)
+    if args.json:
+        show_json({"api_url": facts["api_url"], "credentials": credentials})
+    else:
+        print(f"nova0 client add <<< {credentials}")
     return 0
 
 
@@ -70,9 +77,13 @@ def _print_cloud_conf(args: argparse.Namespace) -> int:
 
     from nova0.cli.cloud import kubernetes
     from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.output import show_json
 
     text, notes = kubernetes.configuration(Cloud.of(args), args.region, allows_loopback=args.local)
-    print(text)
+    if args.json:
+        show_json({"cloud_conf": text})
+    else:
+        print(text)
     for note in notes:
         print(f"nova0: {note}", file=sys.stderr)
     return 0

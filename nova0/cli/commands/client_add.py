@@ -10,6 +10,8 @@ Example:
 
 import argparse
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
@@ -24,6 +26,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.machine import settings
     from nova0.cli.machine.person import caller
+    from nova0.cli.output import show_result
 
     entry, person = client_entry.read(), caller()
     path = clouds.path_of(person, settings.state_path(args))
@@ -35,6 +38,10 @@ def run(args: argparse.Namespace) -> int:
         own = ssh_key.path_of(person, settings.state_path(args))
         ssh_key.store_shared(ssh_key.shared_path(own, cloud.entry["auth"]["auth_url"]), entry.ssh_key, person)
     how = "`nova0 ps`" if args.name == "nova0" else f"`OS_CLOUD={shlex.quote(args.name)} nova0 ps`"
-    print(f"added the cloud {args.name} ({entry.url}) to {path}: try {how}")
+    show_result(
+        args,
+        {"name": args.name, "url": entry.url, "path": path},
+        f"added the cloud {args.name} ({entry.url}) to {path}: try {how}",
+    )
     cloud.sign_in()
     return 0

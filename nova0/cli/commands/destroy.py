@@ -17,6 +17,10 @@ Example:
 
 import argparse
 
+from nova0.cli import machine_status
+
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
@@ -27,6 +31,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--quiet", action="store_true", help="print nothing when there was nothing to do")
 
 
+@machine_status.as_json
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.cluster import destroying
 

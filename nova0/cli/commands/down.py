@@ -10,6 +10,10 @@ Example:
 
 import argparse
 
+from nova0.cli import machine_status
+
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--quiet", action="store_true", help="print nothing when there was nothing to do")
@@ -17,6 +21,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--purge", action="store_true", help=argparse.SUPPRESS)
 
 
+@machine_status.as_json
 def run(args: argparse.Namespace) -> int:
     if args.purge or args.keep_guests:
         from nova0.cli import compat

@@ -7,6 +7,8 @@ Example:
 
 import argparse
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     pass
@@ -19,6 +21,7 @@ def run(args: argparse.Namespace) -> int:
 
     from nova0.cli.failure import Failure
     from nova0.cli.machine import role, settings, unit
+    from nova0.cli.output import show_result
 
     if not unit.runs_systemd():
         raise Failure("systemd is not running: configure this machine's init system to run `nova0 up` at boot")
@@ -29,5 +32,9 @@ def run(args: argparse.Namespace) -> int:
         raise Failure("this machine has no role yet: run `nova0 up` or `nova0 join -` first")
     program = os.path.abspath(sys.argv[0]) if os.path.exists(sys.argv[0]) else shutil.which("nova0") or "nova0"
     unit.enable(program)
-    print(f"{unit.PATH.name} is enabled: this machine resumes as {' and '.join(stored.runs)} after a reboot")
+    show_result(
+        args,
+        {"unit": unit.PATH.name, "roles": stored.runs},
+        f"{unit.PATH.name} is enabled: this machine resumes as {' and '.join(stored.runs)} after a reboot",
+    )
     return 0

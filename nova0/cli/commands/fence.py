@@ -15,6 +15,8 @@ Example:
 
 import argparse
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("host", metavar="HOST", help="host name, as shown by `nova0 agents`")
@@ -32,6 +34,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
+    from nova0.cli.output import show_json
 
     settings.load(args)
     admin = Cloud.named(os.environ.get("OS_CLOUD") or "nova0-admin")
@@ -45,7 +48,9 @@ def run(args: argparse.Namespace) -> int:
         )
     body = {"host": args.host, "binary": "nova-compute", "forced_down": not args.undo}
     admin.ask("PUT", "compute", "/os-services/force-down", json=body)
-    if args.undo:
+    if args.json:
+        show_json({"host": args.host, "fenced": not args.undo})
+    elif args.undo:
         print(f"{args.host} is no longer fenced")
     else:
         print(f"{args.host} is fenced: no servers are scheduled there, and operations no longer wait for it")

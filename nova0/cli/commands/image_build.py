@@ -25,6 +25,8 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from nova0.cli.cloud.cloud import Cloud
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", choices=["tiny", "debian"], help="image to build")
@@ -61,6 +63,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.machine import processes, role, settings
+    from nova0.cli.output import reserved_for_json, show_json
     from nova0.host.image.tiny.packages import CannotBuild
 
     if args.name == "debian" and (args.source or args.arch == "arm64"):
@@ -84,13 +87,14 @@ def run(args: argparse.Namespace) -> int:
             admin.sign_in()
     if args.xen and admin is None:
         raise Failure("--xen adds the image to a running cloud: run this command on the controller")
-    if args.container or args.uml:
-        _root_filesystem(args, folder, admin)
-        return 0
+    build = _root_filesystem if args.container or args.uml else _tiny if args.name == "tiny" else _debian
     try:
-        (_tiny if args.name == "tiny" else _debian)(args, folder, admin)
+        with reserved_for_json(args):
+            name = build(args, folder, admin)
     except CannotBuild as error:
         raise Failure(str(error)) from error
+    if args.json:
+        show_json({"image": name, "directory": None if name else folder})
     return 0
 
 
@@ -100,7 +104,7 @@ def _say(line: str) -> None:
     print(line, file=sys.stderr, flush=True)
 
 
-def _tiny(args: argparse.Namespace, folder: Path, admin: "Cloud | None") -> None:
+def _tiny(args: argparse.Namespace, folder: Path, admin: "Cloud | None") -> str | None:
     from nova0.cli.cloud import seed
     from nova0.host.image.tiny import transfer
     from nova0.host.image.tiny.build import build
@@ -117,9 +121,11 @@ def _tiny(args: argparse.Namespace, folder: Path, admin: "Cloud | None") -> None
         name = "tiny-xen" if args.xen else seed.IMAGE
         seed.image(admin, folder, False, _say, as_is=True, name=name, xen=args.xen)
         print(f"the image `{name}` is available")
+        return name
+    return None
 
 
-def _root_filesystem(args: argparse.Namespace, folder: Path, admin: "Cloud | None") -> None:
+def _root_filesystem(args: argparse.Namespace, folder: Path, admin: "Cloud | None") -> str | None:
     import shlex
 
     from nova0.cli.failure import Failure
@@ -136,16 +142,17 @@ def _root_filesystem(args: argparse.Namespace, folder: Path, admin: "Cloud | Non
         user = f" --user {properties['os_admin_user']}" if "os_admin_user" in properties else ""
         command = f"nova0 image add {shlex.quote(str(made))} --name {name}{user}{' --uml' * args.uml}"
         print(f"{made}: upload it with `{command}`")
-        return
+        return None
     progress = Progress()
     try:
         built_images.add(admin, args.name, mode, progress, public=True)
     finally:
         progress.end()
     print(f"added the image `{name}`: nova0 launch {name} NAME, then nova0 ssh NAME")
+    return name
 
 
-def _debian(args: argparse.Namespace, folder: Path, admin: "Cloud | None") -> None:
+def _debian(args: argparse.Namespace, folder: Path, admin: "Cloud | None") -> str | None:
     """The file goes once the cloud has it."""
     import shlex
 
@@ -163,7 +170,7 @@ def _debian(args: argparse.Namespace, folder: Path, admin: "Cloud | None") -> No
         made = debian.build(folder, _say)
         if admin is None:
             print(f"{made}: upload it with `nova0 image add {shlex.quote(str(made))} --user {debian.USER}`")
-            return
+            return None
         source = adding_images.Source(
             place=str(made), name="debian", properties=dict(debian.MACHINE_PROPERTIES), min_ram_mb=MIN_RAM_MB
         )
@@ -174,3 +181,4 @@ def _debian(args: argparse.Namespace, folder: Path, admin: "Cloud | None") -> No
             progress.end()
         made.unlink()
     print("added the image `debian`: nova0 launch debian NAME, then nova0 ssh NAME")
+    return "debian"

@@ -9,6 +9,8 @@ Example:
 
 import argparse
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", nargs="+", metavar="NAME", help="image names or IDs")
@@ -18,6 +20,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
+    from nova0.cli.output import show_json
     from nova0.cli.servers import image_kinds, servers
 
     settings.load(args)
@@ -37,5 +40,8 @@ def run(args: argparse.Namespace) -> int:
                 f"{image['name']} is available to all projects, so only an administrator can delete it: {again}. "
                 f"{image_kinds.describe(cloud, image)}"
             ) from failure
-        print(f"{image['name'] or image['id']} is deleted")
+        if not args.json:
+            print(f"{image['name'] or image['id']} is deleted")
+    if args.json:
+        show_json({"removed": list(dict.fromkeys(image["id"] for image in found))})
     return 0

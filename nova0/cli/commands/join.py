@@ -13,7 +13,9 @@ Example:
 
 import argparse
 
-from nova0.cli import number
+from nova0.cli import machine_status, number
+
+JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -39,6 +41,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
+@machine_status.as_json
 def run(args: argparse.Namespace) -> int:
     import time
     from pathlib import Path

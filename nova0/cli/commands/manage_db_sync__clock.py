@@ -12,6 +12,8 @@ Example:
 
 import argparse
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
@@ -23,6 +25,7 @@ def run(args: argparse.Namespace) -> int:
 
     from nova0.cli.asking import confirm
     from nova0.cli.machine import settings
+    from nova0.cli.output import show_result
     from nova0.cli.store import access
     from nova0.controller.db import slow_clock
     from nova0.controller.db.backends import factory
@@ -36,5 +39,5 @@ def run(args: argparse.Namespace) -> int:
             args.yes,
         )
         store.write(slow_clock.synchronize)
-    print("the retention clock now shows the system time")
+    show_result(args, {"corrected_days": days}, "the retention clock now shows the system time")
     return 0

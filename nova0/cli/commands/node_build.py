@@ -11,6 +11,8 @@ Example:
 
 import argparse
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     pass
@@ -19,6 +21,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
+    from nova0.cli.output import reserved_for_json, show_result
     from nova0.host.image.tiny import CannotBuild
     from nova0.host.virt.baremetal.driver import DIRECTORY
     from nova0.host.virt.redfish import boot_iso
@@ -28,8 +31,9 @@ def run(args: argparse.Namespace) -> int:
         raise Failure(f"{state_path} does not exist: run `nova0 up` or `nova0 join` first")
     target = state_path / DIRECTORY / boot_iso.NAME
     try:
-        boot_iso.build(target, print)
+        with reserved_for_json(args):
+            boot_iso.build(target, print)
     except CannotBuild as error:
         raise Failure(str(error)) from None
-    print(f"wrote {target}")
+    show_result(args, {"path": target}, f"wrote {target}")
     return 0

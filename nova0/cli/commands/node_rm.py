@@ -9,6 +9,8 @@ Example:
 
 import argparse
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NAME", help="name of the node")
@@ -17,7 +19,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.cluster import nodes
+    from nova0.cli.output import show_result
 
     nodes.call(args, "remove_node", name=args.name, force=args.force)
-    print(f"node {args.name} was removed")
+    show_result(args, {"removed": [args.name]}, f"node {args.name} was removed")
     return 0

@@ -10,6 +10,8 @@ Example:
 
 import argparse
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NAME", help="name of the node")
@@ -19,8 +21,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.asking import confirm
     from nova0.cli.cluster import nodes
+    from nova0.cli.output import show_result
 
     confirm(f"erase all disks of node {args.name}?", args.yes)
     node = nodes.call(args, "wipe_node", name=args.name)
-    print(f"node {args.name} is {node['state']}: see `nova0 node list`")
+    show_result(args, node, f"node {args.name} is {node['state']}: see `nova0 node list`")
     return 0

@@ -7,6 +7,8 @@ Example:
 
 import argparse
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("id", metavar="ID", help="operation ID, as shown by `nova0 operation list`")
@@ -14,11 +16,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud import workflows
-    from nova0.cli.output import say
+    from nova0.cli.output import show_result
 
     cloud = workflows.connect(args)
     cloud.ask("POST", "nova0", f"/operations/{args.id}/cancel")
     operation = {"id": args.id}
     list(workflows.results(cloud, operation))
-    say(f"{operation['kind']} {operation['subject']}: {operation['status']}")
+    show_result(args, operation, f"{operation['kind']} {operation['subject']}: {operation['status']}")
     return 0

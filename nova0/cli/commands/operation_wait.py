@@ -8,6 +8,8 @@ Example:
 
 import argparse
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("id", metavar="ID", help="operation ID, as shown by `nova0 operation list`")
@@ -15,12 +17,13 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud import workflows
-    from nova0.cli.output import say
+    from nova0.cli.output import say, show_result
 
     cloud = workflows.connect(args)
     operation = {"id": args.id}
     for one in workflows.results(cloud, operation):
-        say(f"{one['kind']} {one['name']}: {one['error'] or one['outcome']} {one['location']}".rstrip())
+        if not args.json:
+            say(f"{one['kind']} {one['name']}: {one['error'] or one['outcome']} {one['location']}".rstrip())
     workflows.check(cloud, operation)
-    say(f"{operation['kind']} {operation['subject']}: done")
+    show_result(args, operation, f"{operation['kind']} {operation['subject']}: done")
     return 0

@@ -10,6 +10,8 @@ Example:
 
 import argparse
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NAME", help="operator name, as shown by `nova0 operator list`")
@@ -22,6 +24,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.cluster import authority
     from nova0.cli.failure import Failure
     from nova0.cli.machine import mesh_door
+    from nova0.cli.output import show_result
     from nova0.mesh.trust import operators
 
     me = authority.controller(args)
@@ -35,5 +38,5 @@ def run(args: argparse.Namespace) -> int:
             "evict",
             tombstone=authority.Authority(me.signer(), me.certificate.host).tombstone(found, args.name, args.reason),
         )
-    print(f"operator {args.name} is revoked")
+    show_result(args, {"revoked": [args.name]}, f"operator {args.name} is revoked")
     return 0

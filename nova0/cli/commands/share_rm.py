@@ -7,6 +7,8 @@ Example:
 
 import argparse
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NAME", help="share name or ID")
@@ -14,10 +16,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud import workflows
+    from nova0.cli.output import show_result
     from nova0.cli.servers import servers
 
     cloud = workflows.connect(args)
     share = servers.chosen(cloud.get("nova0", "/shares")["shares"], args.name, "share")
     cloud.delete("nova0", f"/shares/{share['id']}")
-    print(f"{share['name']} is no longer shared")
+    show_result(args, {"removed": [share["id"]]}, f"{share['name']} is no longer shared")
     return 0

@@ -11,7 +11,9 @@ Example:
 
 import argparse
 
-from nova0.cli import number
+from nova0.cli import machine_status, number
+
+JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -20,6 +22,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
+@machine_status.as_json
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.cluster import promotion
 

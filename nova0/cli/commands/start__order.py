@@ -12,6 +12,8 @@ import argparse
 
 from nova0.cli import number
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("server", metavar="SERVER", help="server name or ID")
@@ -23,7 +25,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import say
+    from nova0.cli.output import show_result
     from nova0.cli.servers import servers
     from nova0.objects.server_properties import START_DELAY, START_ORDER
 
@@ -34,5 +36,7 @@ def run(args: argparse.Namespace) -> int:
     metadata |= {START_DELAY: str(args.delay)} if args.delay else {}
     cloud.ask("PUT", "compute", f"/servers/{server['id']}/metadata", json={"metadata": metadata})
     delay = f", and the next server starts {args.delay} s later" if args.delay else ""
-    say(f"{server['name']} has the start order {args.position}{delay}")
+    position = None if args.position == "none" else int(args.position)
+    result = {"id": server["id"], "name": server["name"], "position": position, "delay_s": args.delay}
+    show_result(args, result, f"{server['name']} has the start order {args.position}{delay}")
     return 0

@@ -23,6 +23,8 @@ from nova0.cli.failure import Failure
 
 _SETTINGS = "names agree_tos email directory ca_file eab_key_id eab_key_file http_port dns_hook hook_timeout force"
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument

@@ -9,6 +9,8 @@ Example:
 
 import argparse
 
+JSON = True
+
 
 def configure(parser: argparse.ArgumentParser) -> None:
     pass

@@ -22,7 +22,7 @@ Example:
 
 import argparse
 
-from nova0.cli import number
+from nova0.cli import machine_status, number
 from nova0.cli.failure import Failure
 
 
@@ -56,7 +56,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
         action=argparse.BooleanOptionalAction,
         help="with --ephemeral: create the external network `public` and a router (default: yes)",
     )
-    parser.add_argument("--json", action="store_true", help="with --ephemeral: print one line of JSON")
+    parser.add_argument("--json", action="store_true", help="with --daemon or --ephemeral: print JSON")
     parser.add_argument(
         "--port",
         type=number.whole(0, 65535),
@@ -96,10 +96,10 @@ def run(args: argparse.Namespace) -> int:
         return up.up(args)
     if args.external_network is not None:
         raise Failure("--external-network and --no-external-network require --ephemeral", code=2)
-    if args.port == 0 or args.json or args.hosts:
-        raise Failure(
-            f"{'--json' if args.json else '--hosts' if args.hosts else '--port 0'} requires --ephemeral", code=2
-        )
+    if args.json and not args.daemon:
+        raise Failure("--json requires --ephemeral or --daemon", code=2)
+    if args.port == 0 or args.hosts:
+        raise Failure(f"{'--hosts' if args.hosts else '--port 0'} requires --ephemeral", code=2)
     from nova0.cli.cluster import bring_up
 
-    return bring_up.up(args)
+    return machine_status.as_json(bring_up.up)(args)

@@ -19,12 +19,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--all", action="store_true", help="include all projects (admin only)")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace, volume: str | None = None) -> int:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.output import age, show_json, show_table
     from nova0.cli.servers import host_view
-    from nova0.cli.volumes.volumes import SERVICE, name_of
+    from nova0.cli.volumes.volumes import SERVICE, find, name_of
 
     cloud, key = Cloud.of(args), "snapshots" if args.snapshots else "volumes"
     viewer = host_view.with_host_names(cloud) if args.all or not args.json else cloud
@@ -32,7 +32,8 @@ def run(args: argparse.Namespace) -> int:
         raise Failure("--all requires the admin role: set OS_CLOUD=nova0-admin on the controller")
     scope = {"all_tenants": "true"} if args.all or viewer is not cloud else {}
     scope |= {"project_id": cloud.project_id} if scope and not args.all else {}
-    found = list(viewer.pages(SERVICE, f"/{key}/detail", key, sort="name:asc", **scope))
+    only = {"volume_id": find(viewer, volume, **scope)["id"]} if volume else {}
+    found = list(viewer.pages(SERVICE, f"/{key}/detail", key, sort="name:asc", **scope, **only))
     if args.json:
         show_json(found)
         return 0

@@ -20,6 +20,10 @@ def find(cloud: Cloud, name: str, kind: str = "volume", **filters: str) -> dict[
     return servers.chosen(list(cloud.pages(SERVICE, f"/{kind}s/detail", f"{kind}s", **filters)), name, kind)
 
 
+def find_snapshot(cloud: Cloud, name: str, volume: str | None) -> dict[str, Any]:
+    return find(cloud, name, "snapshot", **{"volume_id": find(cloud, volume)["id"]} if volume else {})
+
+
 def refuse_taken(cloud: Cloud, name: str, **filters: str) -> None:
     if cloud.get(SERVICE, "/volumes", name=name, **filters)["volumes"]:
         raise Failure(f"a volume named {name!r} already exists: choose another name")

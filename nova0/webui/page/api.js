@@ -65,7 +65,7 @@ export function refusal(status, text, headers) {
   let message;
   try {
     const body = JSON.parse(text);
-    message = body.message ?? body.faultstring ?? Object.values(body)[0].message;
+    message = body.message ?? body.faultstring ?? body.description ?? Object.values(body)[0].message;
   } catch {
     message = text.slice(0, 300);
   }
@@ -110,6 +110,7 @@ export const network = service("network/v2.0");
 export const volume = service("volume/v3");
 export const balancer = service("load-balancer/v2/lbaas");
 export const dns = service("dns/v2");
+export const keyManager = service("key-manager/v1");
 export const mesh = service("mesh/v1");
 export const nova0 = service("nova0/v1");
 

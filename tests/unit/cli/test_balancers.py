@@ -11,6 +11,7 @@ from tests.unit.cli.test_everyday import demo as demo
 from tests.unit.cli.test_everyday import listed, own_rules
 from tests.unit.cli.test_everyday import nova0 as nova0
 from tests.unit.cli.test_everyday import started as started
+from tests.vm.test_balancer_tls import FIRST, SECOND
 from tests.waiting import wait_until
 
 
@@ -86,3 +87,32 @@ def test_a_load_balancer_that_does_not_become_active_is_a_failure(status, fault,
     balancer = {"name": "web", "provisioning_status": status, "fault": fault}
     with pytest.raises(Failure, match=fault or "still PENDING"):
         balancers.wait(None, argparse.Namespace(json=True), balancer)
+
+
+@pytest.mark.full
+def test_ports_and_certificates_are_changed_together_or_not_at_all(nova0, demo, tmp_path):
+    def open_ports():
+        return [port for rules in own_rules(demo).values() for port, _ in rules]
+
+    (cert := tmp_path / "cert").write_text(FIRST.certificate, "utf-16", newline="\r\n")
+    (key := tmp_path / "key").write_text(FIRST.pem.removeprefix(FIRST.certificate), "utf-8-sig")
+    (both := tmp_path / "both").write_text(SECOND.pem)
+    nova0("launch tiny web1")
+    created = nova0(f"balancer create web web1 --port 443/https --cert {cert} --key {key} --json")
+    for line, code, message in (
+        (f"--remove-port 443 --port 8443/https --cert {cert}", 1, f"{cert} for TLS. It contains no private keys"),
+        (f"--port 81 --cert {both}", 1, "needs an HTTPS port"),
+        ("--port 8443/https", 2, "needs --cert"),
+        (f"--cert {__file__}", 2, "not in PEM format"),
+        ("--port 81 --port 443", 1, "port 443"),
+        ("--remove-port 443", 1, "last port"),
+        ("--remove-port 443/udp", 1, "are 443/https"),
+    ):
+        assert message in nova0(f"balancer set web {line}", code=code)
+    assert balancers.listed(demo) == [created] and open_ports() == [80]
+    assert nova0(f"balancer set web --cert {both} --json")["listeners"] == created["listeners"]
+    assert "53/udp, 443/tcp to 1 server" in nova0("balancer set web --remove-port 443 --port 443:8443 --port 53/udp")
+    assert open_ports() == [53, 8443] and nova0("secret list --json") == []
+    member = balancers.listed(demo)[0]["members"][0]
+    demo.delete("load-balancer", f"/pools/{member['pool_id']}/members/{member['id']}")
+    assert "different members" in nova0("balancer set web --port 81", code=1)

@@ -107,3 +107,17 @@ def test_resources_are_shown(nova0):
     assert "servers web" in nova0("network show private")
     assert "status active" in nova0("image show tiny")
     assert "2 GiB memory" in nova0("flavor show m1.small")
+
+
+@pytest.mark.quick
+def test_every_command_that_changes_something_has_json():
+    without_changes = {"cert crl", "completion", "config sample", "dns export", "help", "log", "screenshot"}
+    sessions = {"agent run", "console", "ssh", "tunnel", "vnc"}
+    root, missing = main.build_parser(), set()
+    for words in main.names():
+        parser = root
+        for word in words:
+            parser = parser.subcommands.choices[word]
+        if "--json" not in parser._option_string_actions:
+            missing.add(" ".join(words))
+    assert missing == without_changes | sessions

@@ -1,5 +1,5 @@
 // Lists and creates load balancers. The address #/balancers/ID shows one of them with the health of its members.
-import { balancer as api, may, nova0, session, unlessGone } from "../api.js";
+import { balancer as api, keyManager, may, nova0, session, unlessGone } from "../api.js";
 import { ask, attempt, confirmDelete, FieldError } from "../dialog.js";
 import { byName, bytes, nameOf, options, time } from "../format.js";
 import { t } from "../language.js";
@@ -10,6 +10,8 @@ import { Card, Empty, Facts, loaded, Screen } from "../widgets.js";
 import { LanIsMissing } from "./server/connect.js";
 
 const KINDS = ["balancers", "networks"];
+const HTTPS = "TERMINATED_HTTPS";
+const MAX_PEM_BYTES = 256 << 10;
 const SAME = {
   openstack: ["# With python-octaviaclient: openstack loadbalancer list"],
   nova0: ["nova0 balancer list", "# nova0 balancer create NAME --port 80 SERVER --lan", "# nova0 balancer show NAME"],
@@ -33,11 +35,12 @@ function statusBadge(one) {
   return badge(status, status === "ERROR" ? [t("Error"), "bad"] : [t("Applying changes"), "busy"]);
 }
 
-const portsOf = (listeners) => listeners.map((one) => `${one.protocol_port}/${one.protocol.toLowerCase()}`).join(", ");
+const portsOf = (listeners) => listeners.map((one) => `${one.protocol_port}/${one.protocol.toLowerCase().replace("terminated_", "")}`).join(", ");
 const serversOf = (all, projectId) => byName((all ?? []).filter((one) => one.tenant_id === projectId && Object.keys(one.addresses ?? {}).length));
 const update = ({ id }, overview) => api.put(`/overviews/${id}`, { overview });
 
 function parsePort(text) {
+  if (/\/https$/i.test(text)) throw new FieldError("ports", t("Create the load balancer first, and then choose Set up HTTPS."));
   const [, port, memberPort = port, protocol = "tcp"] = /^(\d+)(?::(\d+))?(?:\/(tcp|http|udp))?$/i.exec(text) ?? [];
   if (![port, memberPort].every((one) => one >= 1 && one <= 65535)) throw new FieldError("ports", t("{text} is not a port such as 80, 80:8080/http or 53/udp.", { text }));
   return { protocol: protocol.toUpperCase(), port: Number(port), member_port: Number(memberPort) };
@@ -62,6 +65,42 @@ async function create(candidates) {
       if (!chosen.length) throw new Error(t("Choose at least one server."));
       const overview = { name: values.name, servers: chosen, ports, lan: Boolean(values.lan), check_path: values.check_path || undefined };
       location.hash = `#/balancers/${(await api.post("/overviews", { overview })).overview.id}`;
+    },
+  });
+}
+
+async function readPem(field, file) {
+  if (!file.name) return "";
+  const data = new Uint8Array(file.size > MAX_PEM_BYTES ? 0 : await file.arrayBuffer());
+  const text = new TextDecoder({ 255: "utf-16le", 254: "utf-16be" }[data[0]]).decode(data);
+  if (!text.includes("-----BEGIN ")) throw new FieldError(field, t("Choose a PEM file of at most 256 KiB."));
+  return text;
+}
+
+/** Adds an HTTPS port, or renews its certificate. A secret holds the files until the listener has a copy. */
+function setUpHttps(balancer) {
+  const existing = portsOf(balancer.listeners.filter((one) => one.protocol === HTTPS));
+  const number = { type: "number", min: 1, max: 65535 };
+  ask({
+    title: t("Set up HTTPS"),
+    text: existing ? t("This replaces the certificate of {ports}.", { ports: existing }) : t("The load balancer decrypts the requests, and sends them to the servers by HTTP."),
+    fields: [
+      { name: "certificate", label: t("Certificate with its chain"), type: "file" },
+      { name: "key", label: t("Private key"), type: "file", optional: true, hint: t("Leave this empty if the certificate's file contains the key.") },
+      !existing && { name: "port", label: t("Port"), initial: 443, ...number },
+      !existing && { name: "member_port", label: t("Server port"), initial: balancer.members[0]?.protocol_port ?? 80, ...number },
+    ],
+    async run({ certificate, key, port, member_port }) {
+      const payload = `${await readPem("certificate", certificate)}\n${await readPem("key", key)}`;
+      const ports = existing ? undefined : [{ protocol: HTTPS, port: Number(port), member_port: Number(member_port) }];
+      const { secret_ref } = await keyManager.post("/secrets", { name: "balancer-upload", payload, payload_content_type: "text/plain" });
+      try {
+        await api.put(`/overviews/${balancer.id}/ports`, { overview: { ports, certificate_ref: secret_ref } });
+      } catch (error) {
+        throw new Error(error.message.replace(secret_ref, () => certificate.name));
+      } finally {
+        await keyManager.delete(`/secrets/${secret_ref.split("/").pop()}`);
+      }
     },
   });
 }
@@ -105,7 +144,8 @@ function Members({ balancer }) {
 function Detail({ id }) {
   const state = useData(KINDS, () => api.get(`/overviews/${encodeURIComponent(id)}`), [id]);
   const one = state.error?.status === 404 ? undefined : state.data?.overview;
-  const actions = one && may("member") && html`<button class="destructive" onClick=${() => remove(one)}>${t("Delete")}</button>`;
+  const actions = one && may("member") && html`<button onClick=${() => setUpHttps(one)}>${t("Set up HTTPS")}</button>
+    <button class="destructive" onClick=${() => remove(one)}>${t("Delete")}</button>`;
   return html`<${Screen} title=${one ? nameOf(one) : t("Load balancers")} beside=${one && statusBadge(one)} actions=${actions} same=${SAME}>
     ${loaded({ ...state, data: one }, ({ stats }) => html`
       ${one.fault && html`<p class="problem" role="alert">${one.fault}</p>`}

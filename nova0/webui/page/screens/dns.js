@@ -1,6 +1,6 @@
 // Lists, creates and imports DNS zones. The address #/dns/ID shows one of them with its records.
 import { dns as api, may, send, session, unlessGone } from "../api.js";
-import { ask, attempt, confirmDelete, toast } from "../dialog.js";
+import { ask, attempt, confirmDelete, FieldError, toast } from "../dialog.js";
 import { byName } from "../format.js";
 import { t } from "../language.js";
 import { useData } from "../live.js";
@@ -87,10 +87,13 @@ const editRecords = (zone, old) => ask({
     { name: "records", label: t("Values"), type: "textarea", initial: old?.records.join("\n"), placeholder: EXAMPLES[type], hint: t("Write one value on each line.") },
     ttlField(old?.ttl ?? undefined, { optional: true, placeholder: zone.ttl }),
   ],
-  run({ name, type, records, ttl }) {
+  async run({ name, type = old.type, records, ttl }) {
+    if (/^[^"\n]*[“”„«]/m.test(records)) throw new FieldError("records", t("Replace the typographic quotes with plain double quotes."));
     const body = { records: records.split("\n").map((one) => one.trim()).filter(Boolean), ttl: ttl ? Number(ttl) : null };
     const path = `/zones/${zone.id}/recordsets`;
-    return old ? api.put(`${path}/${old.id}`, body) : api.post(path, { ...body, type, name: fullName(name.trim(), zone) });
+    await (old ? api.put(`${path}/${old.id}`, body) : api.post(path, { ...body, type, name: fullName(name.trim(), zone) }));
+    const target = !["TXT", "SPF"].includes(type) && records.split(/\s+/).find((word) => /^([\w:-]+|[\d.]+)\.$/.test(word));
+    if (target) toast(t("The record is saved, but its target {target} is not a full host name.", { target }), true);
   },
 });
 

@@ -1,0 +1,28 @@
+"""Show a shared directory or device, and where each server has it.
+
+Example:
+    $ nova0 share show media
+"""
+
+import argparse
+
+JSON = True
+
+
+def configure(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("name", metavar="SHARE", help="share name or ID")
+
+
+def run(args: argparse.Namespace) -> int:
+    from nova0.cli.cloud import workflows
+    from nova0.cli.output import show_details
+    from nova0.cli.servers import servers
+
+    share = servers.chosen(workflows.connect(args).get("nova0", "/shares")["shares"], args.name, "share")
+    fields = [(key, share[key]) for key in ("name", "id", "kind", "host", "source")]
+    fields.append(("access", "read-only" if share["read_only"] else "read-write"))
+    for one in share["attachments"]:
+        place = f" at {one['path']}" if one["path"] else ""
+        fields.append(("server", f"{one['server']}{place}{' (read-only)' if one['read_only'] else ''}"))
+    show_details(args, share, fields)
+    return 0
