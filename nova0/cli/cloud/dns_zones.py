@@ -73,7 +73,7 @@ def _with_full_target(zone: str, type: str, value: str) -> str:
         return value
     written = words[index][0]
     target = zone if written == "@" else written.removesuffix(".") + "."
-    if re.fullmatch(r"[\w-]+", written) and type != "PTR" and dns_text.doubt(target):
+    if re.fullmatch(r"[^.:@]+", written) and type != "PTR" and dns_text.doubt(target):
         target += zone
         warn_user(f"The target {written} was read as {target}")
     elif doubt := dns_text.doubt(target):

@@ -107,8 +107,8 @@ def _settle_origin(lines: list[str], origin: str) -> str:
             origin = origin or written[0].removesuffix(".") + "."
             if origin.lower() == f"{words[0]}.":  # Cloudflare omits the trailing dot of this one name.
                 lines[index] = origin + line[len(words[0]) :]
-        elif not origin and (header := re.match(r";\s+Database file \S+ for .*?(\S+?)(?: zone)?\.\s*$", line[:600])):
-            origin = f"{header[1]}."  # Windows DNS names the zone only in this comment.
+        elif not origin and re.match(r";\s+Database file \S+\.dns for .*zone", line):
+            origin = line.rstrip(". \t").removesuffix(" zone").split()[-1] + "."  # Windows DNS writes no $ORIGIN.
         elif words and not origin and not line[0].isspace() and line[0] != "$" and not words[0].endswith("."):
             break  # A later $ORIGIN does not say what this relative name belongs to.
     if not origin:

@@ -18,8 +18,7 @@ import dns.rdatatype
 import dns.ttl
 
 MAX_WIDTH, MAX_TEMPLATE = 127, 40_000
-QUOTED = r'"(?:\\.|[^"\\\n])*+"'
-_TOKEN = re.compile(rf'(?:\\.|={QUOTED}|[^ \t\n"();\\])++|{QUOTED}|;[^\n]*|[^ \t]', re.DOTALL)
+_PIECE = re.compile(r'(?:\\.|="(?:\\.|[^"\\\n])*+"|[^ \t\n"();\\])++|"(?:\\.|[^"\\\n])*+"|;[^\n]*|[^ \t]', re.DOTALL)
 _COUNTER = re.compile(r"\\.|\$\$|\$(?:\{([+-]?[0-9]{1,10})(?:,([0-9]{1,10})(?:,([doxXnN]))?)?\}|\{)?")
 # BIND or Windows DNS has these types, and some versions of dnspython do not.
 _RARE_TYPES = ("ATMA", "BRID", "DOA", "DSYNC", "EID", "GID", "HHIT", "KEYDATA", "NIMLOC", "RKEY", "SINK", "TALINK",
@@ -56,7 +55,7 @@ class Reader:
     def _statements(self) -> Iterator[tuple[bool, list[str], str]]:
         """Join the lines in parentheses. Yield whether each result is indented, its words and its last comment."""
         words, comment, depth, start = list[str](), "", 0, 0
-        for match in _TOKEN.finditer(self._text):
+        for match in _PIECE.finditer(self._text):
             piece = match[0]
             depth += (piece == "(") - (piece == ")")
             if piece == '"' or depth < 0:
@@ -122,7 +121,7 @@ class Reader:
 
 
 def _unquoted(word: str) -> str:
-    return word[1:-1] if re.fullmatch(QUOTED, word) else word
+    return word[1:-1] if re.fullmatch(r'"(?:\\.|[^"\\])*+"', word) else word
 
 
 def _type(word: str) -> str:

@@ -72,7 +72,7 @@ def test_a_command_prints_the_message_of_each_api(api, nova0, monkeypatch, tmp_p
     assert registry.apis()[api].mounts[0].path in url and " " in message and message.rstrip(".") in printed
 
 
-def test_a_secret_keeps_its_bytes(nova0, demo, tmp_path):
+def test_a_secret_keeps_its_bytes(nova0, demo, tmp_path, monkeypatch):
     (tmp_path / "key").write_bytes(data := bytes(range(256)))
     for number in range(100):
         key_manager.store(demo, str(number), b"x")
@@ -80,6 +80,9 @@ def test_a_secret_keeps_its_bytes(nova0, demo, tmp_path):
     assert "already exists" in nova0("secret create key key", 1)
     assert made["id"] in nova0("secret list") and made["secret_ref"] in nova0("secret show key")
     assert nova0(f"secret show {made['secret_ref']} --payload") == data
+    with monkeypatch.context() as patch:
+        patch.setattr("sys.stdout.isatty", lambda: True)
+        assert b"\x1b" not in (shown := nova0("secret show key --payload")) and b"ABC" in shown
     assert "nothing was deleted" in nova0("secret rm key other --yes", 1) and "--yes" in nova0("secret rm key", 2)
     assert nova0("secret delete key --yes --json") == {"removed": [made["id"]]}
     assert len(nova0("secret ls --json")) == 100
