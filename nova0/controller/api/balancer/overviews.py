@@ -20,21 +20,24 @@ from nova0.controller.network.routing import floating
 _IDS = {"type": "array", "items": v.UUID, "maxItems": 100}
 _PORT = {"type": "integer", "minimum": 1, "maximum": 65535}
 _FORWARD = v.obj(
-    {"protocol": {"enum": ["TCP", "HTTP", "UDP"]}, "port": _PORT, "member_port": _PORT},
+    {"protocol": {"enum": ["TCP", "HTTP", "UDP", servers.HTTPS]}, "port": _PORT, "member_port": _PORT},
     ["protocol", "port", "member_port"],
 )
+_PORTS = {"type": "array", "items": _FORWARD, "minItems": 1, "maxItems": 16}
+_PORT_OPTIONS = {"check_path": v.TEXT, "certificate_ref": v.TEXT}
 _CREATE = v.wrapped(
     "overview",
     {
         "name": v.NAME,
         "servers": _IDS | {"minItems": 1},
-        "ports": {"type": "array", "items": _FORWARD, "minItems": 1, "maxItems": 16},
+        "ports": _PORTS,
         "lan": {"type": "boolean"},
-        "check_path": v.TEXT,
+        **_PORT_OPTIONS,
     },
     ["name", "servers", "ports"],
 )
 _UPDATE = v.wrapped("overview", {"add": _IDS, "remove": _IDS})
+_UPDATE_PORTS = v.wrapped("overview", {"ports": _PORTS, "remove": _IDS, **_PORT_OPTIONS})
 
 
 @route("GET", "/lbaas/overviews", query={"all_projects": v.BOOLEAN}, returns={"overviews": list})
@@ -54,7 +57,7 @@ def show(request: Request, id: str) -> dict[str, Any]:
 def create(request: Request) -> dict[str, Any]:
     given = request.body["overview"]
     forwards = [servers.Forward(**one) for one in given["ports"]]
-    options = {"on_lan": given.get("lan", False), "check_path": given.get("check_path", "")}
+    options = {"on_lan": given.get("lan", False), **v.known(given, _PORT_OPTIONS)}
     return {
         "overview": servers.create(
             request, given["name"], given["servers"], forwards, partial(_view, request), **options
@@ -66,6 +69,13 @@ def create(request: Request) -> dict[str, Any]:
 def update(request: Request, id: str) -> dict[str, Any]:
     add, remove = (request.body["overview"].get(key, []) for key in ("add", "remove"))
     return {"overview": servers.change_members(request, id, add, remove, partial(_view, request))}
+
+
+@route("PUT", "/lbaas/overviews/<id>/ports", needs="member", body=_UPDATE_PORTS, returns={"overview": dict})
+def update_ports(request: Request, id: str) -> dict[str, Any]:
+    given, view = request.body["overview"], partial(_view, request)
+    add, remove = [servers.Forward(**one) for one in given.get("ports", [])], given.get("remove", [])
+    return {"overview": servers.change_ports(request, id, add, remove, view, **v.known(given, _PORT_OPTIONS))}
 
 
 def _view(request: Request, tree: Tree, node: Node) -> dict[str, Any]:
