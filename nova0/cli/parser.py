@@ -104,6 +104,7 @@ KEPT_ABBREVIATIONS = {
     },
     "nova0 resize": {"--debug": "--d"},
     "nova0 restore": {"--debug": "--d", "--keep-store": "--k", "--revive-access": "--r"},
+    "nova0 sso add": {"--audience": "--a", "--debug": "--d"},
     "nova0 store accept": {"--config-file": "--c", "--debug": "--d"},
     "nova0 top": {"--sort": "--s"},
     "nova0 up": {"--ephemeral": "--e", "--host": "--ho", "--join": "--j"},

@@ -28,7 +28,7 @@ from tests.compat.interface import Interface
 from tests.compat.listing import REPO
 from tests.iscsi import LUN, Nas
 from tests.machine import Machine
-from tests.oidc_mock import MockProvider
+from tests.oidc_dialects import Standard
 from tests.ports import free_port
 from tests.slapd import Slapd
 from tests.waiting import wait_until
@@ -148,6 +148,7 @@ def run_everything(cli: Scenario) -> None:
         cli.each(f"volume manage media nas {LUN}\nvolume unmanage media")
     _servers(cli)
     _oidc(cli)
+    _addons(cli)
     _directory(cli)
     _dns(cli)
     _shares(cli)
@@ -322,9 +323,29 @@ def _with_stand_ins(cli: Scenario) -> None:
 
 
 def _oidc(cli: Scenario) -> None:
-    with contextlib.closing(MockProvider()) as provider:
+    from nova0.cli.cloud import login
+
+    def approve_at_once(form: dict[str, str]) -> dict[str, str]:
+        device = provider.start_device(form)
+        provider.approve("ann", device["verification_uri"])
+        return device
+
+    with contextlib.closing(Standard()) as provider, mock.patch.object(login, "time"):
+        provider.methods, provider.device = ("none",), approve_at_once
         cli.json(f"sso add portal --issuer {provider.issuer} --client-id nova0 --public-client")
+        cli.run("sso-rule add staff --provider portal --project demo")
+        cli.json(f"login {cli.controller.entry()['auth']['auth_url']} --provider portal --name portal")
         cli.run("sso rm portal --yes")
+
+
+def _addons(cli: Scenario) -> None:
+    """Run the commands without downloading or starting Heat."""
+    from nova0.cli.cluster import addons
+
+    running = cli.json("addon show heat") | {"status": "running"}
+    with mock.patch.multiple(addons, _download=mock.Mock(), administrator=mock.Mock(), listed=lambda _: [running]):
+        cli.each("addon install heat\naddon enable heat")
+    cli.json("addon disable heat")
 
 
 def _directory(cli: Scenario) -> None:

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import argparse
-import sys
 import time
 from collections.abc import Callable
-from contextlib import redirect_stdout
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +12,7 @@ from nova0.cli.classes.members import administrator
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
 from nova0.cli.machine import role, settings
-from nova0.cli.output import counted, say, show_json
+from nova0.cli.output import counted, reserved_for_json, say, show_json
 from nova0.controller.heat import installation
 
 POLL_INTERVAL_S = 0.5
@@ -26,7 +24,7 @@ def listed(admin: Cloud) -> list[dict[str, Any]]:
 
 def run(action: Callable[[argparse.Namespace], dict[str, Any]], args: argparse.Namespace) -> int:
     """Run an action. With --json, print its result, and send its messages to standard error."""
-    with redirect_stdout(sys.stderr if args.json else sys.stdout):
+    with reserved_for_json(args):
         result = action(args)
     if args.json:
         show_json(result)

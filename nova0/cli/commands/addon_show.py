@@ -16,11 +16,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.classes.members import administrator
     from nova0.cli.cluster import addons
-    from nova0.cli.output import show_fields, show_json
+    from nova0.cli.output import show_details
 
     [found] = (one for one in addons.listed(administrator(args, "add-ons")) if one["name"] == args.name)
-    if args.json:
-        show_json(found)
-    else:
-        show_fields((key, str(found[key])) for key in ("name", "version", "status", "error", "stacks"))
+    show_details(args, found, [(key, str(found[key])) for key in ("name", "version", "status", "error", "stacks")])
     return 0

@@ -12,8 +12,6 @@ Example:
 """
 
 import argparse
-import sys
-from contextlib import redirect_stdout
 
 from nova0.cli.number import whole
 
@@ -37,10 +35,10 @@ def run(args: argparse.Namespace) -> int:
 
     from nova0.cli.cloud.login import Login
     from nova0.cli.machine import settings
-    from nova0.cli.output import show_json
+    from nova0.cli.output import reserved_for_json, show_json
 
     login = Login(args.url, args.name, args.ca_file, settings.state_path(args))
-    with redirect_stdout(sys.stderr if args.json else sys.stdout):
+    with reserved_for_json(args):
         login.authenticate(args.provider, args.user)
         login.choose_project(args.project)
         until = login.save(args.days)

@@ -39,8 +39,8 @@ declare(
             "dns_ns_records",
             item_type=types.String(regex=rf"\A{_DOMAIN}\.?\Z", max_length=_MOST),
             default=[],
-            help="Host names in the NS records of all DNS zones, in lower case. They matter only if another server "
-            "delegates a zone to this cloud. The default is ns.SUFFIX, with the value of dns_suffix.",
+            help="Host names in the NS records of all DNS zones, in lower case. The default is ns.SUFFIX, with the "
+            "value of dns_suffix. ACME clients follow these names, and nova0 resolves only the default.",
         ),
     ]
 )
