@@ -24,7 +24,9 @@ MAX_NAMED = 100  # A warning names this many skipped records.
 _VALIDATED = (*syntax.TYPES, "SOA", "AFSDB", "DHCID", "DNAME", "KX", "OPENPGPKEY", "RT")
 # With these errors, dnspython refuses a record that BIND loads.
 _STRICTER_THAN_BIND = re.compile("ECHConfig|AliasMode|IDNA|digest type 0|cannot be empty|with matching type")
-_DIGEST_TYPES = {"SHA1": "1", "SHA256": "2", "GOST": "3", "SHA384": "4"}
+# BIND does not check the data of these digest types and service keys.
+_UNCHECKED_BY_BIND = re.compile(r"DS \S+ \S+ 3 |SSHFP [0-9]+ (?![12]$)[0-9]+$|(?:HTTPS|SVCB) .* key(?:[89]|[0-9]{2,})=")
+_MNEMONICS = {"SHA1": "1", "SHA256": "2", "GOST": "3", "SHA384": "4", "NSEC3DSA": "6", "NSEC3RSASHA1": "7"}
 _DNSSEC = ("RRSIG", "NSEC", "NSEC3", "NSEC3PARAM", "DNSKEY", "CDS", "CDNSKEY", "ZONEMD", "TYPE65534")
 
 
@@ -162,11 +164,15 @@ def _parse(entry: Entry) -> Any:
         return None
     words = entry.data.split(" ")
     if entry.type in ("CERT", "DS"):  # BIND accepts more names in place of the numbers.
-        words[:3] = [_DIGEST_TYPES.get(one.replace("-", ""), one) for one in map(str.upper, words[:3])]
+        words[:3] = [_MNEMONICS.get(one.replace("-", ""), one) for one in map(str.upper, words[:3])]
+    elif entry.type == "LOC":
+        words = [re.sub(r"(?<=[0-9])\.(?=m?$)", "", one) for one in words]
+    elif words == ["\\#"] and entry.type == "TXT":
+        words = ["#"]
     try:
         return dns.rdata.from_text("IN", entry.type, " ".join(words), entry.origin, relativize=False)
     except dns.exception.DNSException as error:
-        if _STRICTER_THAN_BIND.search(str(error)):
+        if _STRICTER_THAN_BIND.search(str(error)) or _UNCHECKED_BY_BIND.match(" ".join([entry.type, *words])):
             raise BadRequest(str(error)[:100]) from None
         raise ValueError(f"the {entry.type} record is invalid ({str(error)[:200].rstrip('.')})") from None
 
