@@ -41,8 +41,10 @@ def test_the_lan_is_set_up_and_a_member_launches_a_distribution_on_it(cloud, vis
     admin.click("Set the address range")
     admin.answer({"first": "192.0.2.200", "last": "192.0.2.100"})
     expect(invalid_field(admin.dialog)).to_contain_text(re.compile("Last address.*comes before"))
+    admin.dialog.get_by_label("Members can choose").check()
     admin.answer({"last": "192.0.2.209"})
     expect(admin.card("LAN")).to_contain_text("192.0.2.0/24")
+    assert cloud.ask("GET", "/nova0/v1/lan")["lan"]["members_choose"]
 
     for tile in ("Debian 13", "Custom", "LAN Open"):
         tab.main.get_by_role("radio", name=tile).check()

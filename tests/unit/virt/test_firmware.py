@@ -21,6 +21,7 @@ from nova0.objects.devices import KEYBOARD, MAX_STATE_BYTES, FirmwareState, Gues
 from nova0.objects.errors import DriverError
 from nova0.objects.host import Hardware
 from nova0.objects.instance import BlankDisk, Rescue
+from nova0.objects.volume import AttachedVolume
 from tests.unit.virt.test_guest_xml import DIRECTORY, FROM_DISK, INSTANCE, MACHINE, UUID, with_properties
 
 pytestmark = pytest.mark.quick
@@ -218,3 +219,15 @@ def test_doctor_finds_arm64_firmware_by_its_descriptor(tmp_path, monkeypatch):
     (tmp_path / "etc/qemu/firmware").mkdir(parents=True)
     (tmp_path / "etc/qemu/firmware/arm.json").write_text(json.dumps(descriptor))
     assert not is_missing()
+
+
+@pytest.mark.parametrize(
+    ("arch", "machine_type", "bus"), [("x86_64", "pc", "ide"), ("x86_64", "q35", "sata"), ("aarch64", "virt", "scsi")]
+)
+def test_a_cd_volume_gets_a_bus_that_the_machine_has(arch, machine_type, bus):
+    cd = AttachedVolume(attachment_id=UUID, volume_id=UUID, device="vdb", bus="ide", read_only=True, is_cdrom=True)
+    host = dataclasses.replace(HOST, arch=arch, firmwares=(dataclasses.replace(PLAIN, machines=("*",)),))
+    disks = dataclasses.replace(FROM_DISK, volumes={UUID: DIRECTORY / UUID})
+    domain = ET.fromstring(guest_xml(replace(server(hw_machine_type=machine_type), volumes=(cd,)), disks, host))
+    assert domain.find("devices/disk[@device='cdrom']/target").get("bus") == bus
+    assert (domain.find("devices/controller[@model='virtio-scsi']") is not None) == (bus == "scsi")

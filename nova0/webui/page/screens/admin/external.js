@@ -36,9 +36,12 @@ function setRange({ lan, host_ranges }) {
   ask({
     title: t("Set the address range"),
     text: t("Choose addresses that no other machine uses, and that your router's DHCP server does not hand out."),
-    fields: rangeFields(lan?.cidrs[0] ?? host_ranges[0], lan?.ranges[0]),
+    fields: [
+      ...rangeFields(lan?.cidrs[0] ?? host_ranges[0], lan?.ranges[0]),
+      { name: "members_choose", label: t("Members can choose an address through the API"), type: "checkbox", initial: lan?.members_choose },
+    ],
     confirm: t("Save"),
-    run: ({ first, last }) => nova0.post("/lan", { lan: { first: first.trim(), last: last.trim() } }),
+    run: ({ first, last, members_choose }) => nova0.post("/lan", { lan: { first: first.trim(), last: last.trim(), members_choose: Boolean(members_choose) } }),
   });
 }
 
