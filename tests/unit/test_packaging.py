@@ -54,7 +54,7 @@ def test_what_is_imported_is_declared_and_what_is_declared_is_imported():
                 imported |= {alias.name.partition(".")[0] for alias in node.names}
             elif isinstance(node, ast.ImportFrom) and node.module and not node.level:
                 imported.add(node.module.partition(".")[0])
-    pins = re.findall(r"^(?:openstack-)?(\S+)==", (heat / "requirements.txt").read_text().lower(), re.MULTILINE)
+    pins = re.findall(r"^(?:openstack-|python-)?(\S+)==", (heat / "requirements.txt").read_text().lower(), re.MULTILINE)
     assert of_heat - set(sys.stdlib_module_names) <= {MODULE_OF.get(name, name.replace("-", "_")) for name in pins}
     foreign = own - set(sys.stdlib_module_names) - {"nova0"}
     with_others = {"greenlet", "libvirt_qemu", "botocore", "urllib3"}  # come with gevent, libvirt-python and boto3

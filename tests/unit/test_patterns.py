@@ -21,12 +21,13 @@ MADE = {
     "nova0/controller/federation/mapping_rules.py": 1,  # RE2 compiles the administrator's patterns.
     "nova0/controller/balancer/validation.py": 1,  # This checks the syntax of a short L7 rule, and never matches it.
     "nova0/controller/auth/aws_policy/conditions.py": 1,  # fnmatch translates wildcards, and the text is bounded.
-    "nova0/controller/auth/aws_policy/document.py": 2,  # These come from constants.
+    "nova0/controller/auth/aws_policy/document.py": 3,  # These come from constants.
     "nova0/disk_image/unpacking/detection.py": 2,  # These contain a constant list of suffixes.
     "nova0/disk_image/unpacking/containers.py": 1,  # This comes from a fixed table of settings.
     "nova0/cli/checks/patroni.py": 1,  # This contains the name of a program from a fixed table.
     "nova0/controller/data_files/references.py": 1,  # This is the constant pattern of a data directory.
-    "nova0/controller/api/service.py": 1,  # This is the constant `empty_id` of an API's declaration.
+    "nova0/controller/api/service.py": 2,  # These are the constants `empty_id` and `path_alias` of a declaration.
+    "nova0/host/network/balancers/policies.py": 1,  # This checks the syntax of a short L7 rule, and never matches it.
     "nova0/cli/servers/acting.py": 1,  # built from a fixed table of plain phrases
     "nova0/controller/compute/extra_specs.py": 2,  # of a fixed table
     "nova0/controller/compute/server_filters.py": 1,  # the user's, by RE2

@@ -25,7 +25,9 @@ _VALIDATED = (*syntax.TYPES, "SOA", "AFSDB", "DHCID", "DNAME", "KX", "OPENPGPKEY
 # With these errors, dnspython refuses a record that BIND loads.
 _STRICTER_THAN_BIND = re.compile("ECHConfig|AliasMode|IDNA|digest type 0|cannot be empty|with matching type")
 # BIND does not check the data of these digest types and service keys.
-_UNCHECKED_BY_BIND = re.compile(r"DS \S+ \S+ 3 |SSHFP [0-9]+ (?![12]$)[0-9]+$|(?:HTTPS|SVCB) .* key(?:[89]|[0-9]{2,})=")
+_UNCHECKED_BY_BIND = re.compile(
+    r"DS \S+ \S+ 3 |SSHFP [0-9]+ (?![12]\Z)[0-9]+\Z|(?:HTTPS|SVCB) .* key(?:[89]|[0-9]{2,})="
+)
 _MNEMONICS = {"SHA1": "1", "SHA256": "2", "GOST": "3", "SHA384": "4", "NSEC3DSA": "6", "NSEC3RSASHA1": "7"}
 _DNSSEC = ("RRSIG", "NSEC", "NSEC3", "NSEC3PARAM", "DNSKEY", "CDS", "CDNSKEY", "ZONEMD", "TYPE65534")
 
@@ -166,7 +168,7 @@ def _parse(entry: Entry) -> Any:
     if entry.type in ("CERT", "DS"):  # BIND accepts more names in place of the numbers.
         words[:3] = [_MNEMONICS.get(one.replace("-", ""), one) for one in map(str.upper, words[:3])]
     elif entry.type == "LOC":
-        words = [re.sub(r"(?<=[0-9])\.(?=m?$)", "", one) for one in words]
+        words = [re.sub(r"(?<=[0-9])\.(?=m?\Z)", "", one) for one in words]
     elif words == ["\\#"] and entry.type == "TXT":
         words = ["#"]
     try:
