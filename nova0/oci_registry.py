@@ -14,19 +14,14 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import msgspec
-
-from nova0.objects import oci
-from nova0.objects.capabilities import CONTAINER
+from nova0 import oci_layout
 from nova0.objects.fields import one_line
 from nova0.system import atomic_file
 from nova0.system.packages import install_hint
 
 SCHEME = "docker://"
 SOURCE_PROPERTY = "img_oci_source"
-MAX_CONFIG_BYTES = 65535
 POLL_INTERVAL_S = 0.1
-_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 
 class PullFailed(Exception):
@@ -67,7 +62,7 @@ class Pull:
         if shutil.which("skopeo") is None:
             raise PullFailed(f"OCI images need skopeo: {install_hint('skopeo')}")
         self._reference, self._architecture, self._directory = reference, architecture, directory
-        self._platform = _ARCHITECTURES.get(architecture, architecture)
+        self._platform = oci_layout.platform_of(architecture)
 
     def download(
         self, credentials: str | None, watch: Callable[[int], None], prefix: Sequence[str] = (), **options: Any
@@ -103,30 +98,10 @@ class Pull:
     def properties(self) -> dict[str, str]:
         """Return the image properties that describe the downloaded image."""
         try:
-            manifest = self._blob(json.loads((self._directory / "image/index.json").read_bytes())["manifests"][0])
-            config = self._blob(manifest["config"])
-            platform = f"{config['os']}/{config['architecture']}"
-            process = msgspec.json.encode(msgspec.convert(config.get("config") or {}, oci.ImageConfig))
-        except (OSError, ValueError, LookupError, TypeError, RecursionError, msgspec.ValidationError):
-            raise PullFailed(
-                f"{self._reference.name} is not a container image, or its configuration is invalid"
-            ) from None
-        if platform != f"linux/{self._platform}":
-            raise PullFailed(
-                f"{self._reference.name} is for {platform!r:.40}, but the hosts need linux/{self._platform}"
-            )
-        if len(process) > MAX_CONFIG_BYTES:
-            raise PullFailed(f"the image's command and environment have more than {MAX_CONFIG_BYTES} bytes")
-        return {
-            "hw_vm_mode": CONTAINER,
-            "hw_architecture": self._architecture,
-            oci.CONFIG_PROPERTY: json.dumps(json.loads(process)).replace("\x7f", "\\u007f"),
-            SOURCE_PROPERTY: self._reference.url,
-        }
-
-    def _blob(self, descriptor: Any) -> Any:
-        with open(self._directory / "image/blobs/sha256" / Path(descriptor["digest"][7:]).name, "rb") as file:
-            return json.loads(file.read(4 << 20))
+            found = oci_layout.properties(self._directory / "image", self._reference.name, self._architecture)
+        except oci_layout.InvalidImage as error:
+            raise PullFailed(str(error)) from None
+        return found | {SOURCE_PROPERTY: self._reference.url}
 
     def archive(self) -> Path:
         """Pack the image as an OCI archive. This blocks."""

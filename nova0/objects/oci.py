@@ -14,6 +14,7 @@ from msgspec import Meta
 from nova0.objects.fields import Line, Name, Word
 
 CONFIG_PROPERTY = "img_oci_config"
+DIGEST_PROPERTY = "img_oci_digest"  # This identifies the version of an image, as sha256:HEX.
 ARCHIVE = "docker"  # An image with this container format is an OCI archive. A snapshot of its server is a plain tar.
 
 _Words = Annotated[list[Annotated[str, Meta(pattern=r"\A[^\x00]*\Z", max_length=32768)]], Meta(max_length=1024)]
@@ -28,6 +29,7 @@ class ImageConfig(msgspec.Struct, frozen=True, rename="pascal", omit_defaults=Tr
     user: Name | None = None
     working_dir: Line | None = None
     stop_signal: Word | None = None
+    volumes: Annotated[dict[Line, dict[str, object] | None], Meta(max_length=1024)] | None = None  # The keys are paths.
 
 
 class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
