@@ -6,6 +6,8 @@ import msgspec
 
 from nova0.objects.fields import HostName, Name, PathPart, Sha512, Size, Text, Word
 
+SHARE_FILES_PROPERTY = "img_share_files"  # With "false", each container gets its own copy of the image's files.
+
 
 class ImageRef(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """An active image. `sha512` (hex) and `size` (bytes) are checked before its first use on a host; `min_disk_gb` is

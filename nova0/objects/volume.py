@@ -209,6 +209,7 @@ class AttachedVolume(msgspec.Struct, frozen=True, kw_only=True):
     limits: IoLimits = IoLimits()  # of its type's QoS specs
     tag: Name = ""
     path: Name = ""  # A container has the volume here instead of in /mnt/DEVICE.
+    copies_files: bool = True  # A blank volume gets the files that an OCI image has at that path.
     is_cdrom: bool = False  # If the machine type has no such `bus` for CDs, the host chooses another.
 
 

@@ -59,5 +59,10 @@ def attach(tree: int, target: str) -> None:
     os.close(tree)
 
 
+def flush(file: int) -> None:
+    """Write the cached data of a descriptor's file system to its disk, including the pages of shared mappings."""
+    _call("syncfs", file)
+
+
 def unmount(target: str, *, lazy: bool = False) -> None:
     _call("umount2", os.fsencode(target), _DETACH if lazy else 0)

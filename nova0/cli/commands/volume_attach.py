@@ -2,6 +2,8 @@
 
 On the virtio bus, the device is /dev/disk/by-id/virtio- followed by the first 20 characters of the volume ID.
 
+A blank volume gets the files that an OCI container has at the path. With --path PATH:nocopy, it stays empty.
+
 Example:
     $ nova0 volume attach data web1
     web1 has data attached as /dev/vdb
@@ -30,7 +32,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.servers import host_dependencies, servers
     from nova0.cli.volumes import volumes
     from nova0.objects.capabilities import CONTAINER, vm_mode
-    from nova0.objects.server_properties import MOUNT
+    from nova0.objects.server_properties import for_mount
 
     cloud = Cloud.of(args)
     volume, server = volumes.find(cloud, args.volume), servers.find(cloud, args.server)
@@ -41,11 +43,12 @@ def run(args: argparse.Namespace) -> int:
         if not is_container:
             raise Failure("--path applies only to containers: a virtual machine mounts its volumes itself", code=2)
         wanted["tag"] = volume["id"]
-        cloud.post("compute", f"/servers/{server['id']}/metadata", {"metadata": {MOUNT + volume["id"]: args.path}})
+        cloud.post("compute", f"/servers/{server['id']}/metadata", {"metadata": for_mount(volume["id"], args.path)})
     made = following.follow(cloud, args, server, call, {"volumeAttachment": wanted}, last_step="finish")
     device = made["volumeAttachment"]["device"]
     outcome = f"has {volumes.name_of(volume)} attached as {device}"
     if is_container:
-        outcome = f"has {volumes.name_of(volume)} mounted on {args.path or device.replace('/dev/', '/mnt/')}"
+        path = args.path.removesuffix(":nocopy") if args.path else device.replace("/dev/", "/mnt/")
+        outcome = f"has {volumes.name_of(volume)} mounted on {path}"
     host_dependencies.warn(cloud, server["id"])
     return following.tell(cloud, args, server, outcome, volume_id=volume["id"], device=device)

@@ -27,7 +27,7 @@ from nova0.disk_image.layout import ROOT_TAR
 from nova0.objects import oci
 from nova0.objects.capabilities import CONTAINER, vm_mode
 from nova0.objects.instant import SERVER_PROPERTY, SPARE, SSH_READY_NOTE
-from nova0.objects.server_properties import MOUNT, START_DELAY, START_ORDER
+from nova0.objects.server_properties import START_DELAY, START_ORDER, for_mount
 
 STAGE_OF_TASK = {
     None: "scheduling",
@@ -155,14 +155,15 @@ def _refuse(args: argparse.Namespace, options: Sequence[str], what: str) -> None
 
 
 def _add_volume(cloud: Cloud, body: dict[str, Any], text: str, *, takes_path: bool) -> None:
-    """Add VOLUME[:PATH] to the request for a server."""
+    """Add VOLUME[:PATH[:nocopy]] to the request for a server."""
     name, has_path, path = text.partition(":/")
     id = servers.named_thing(cloud, "block-storage", "/volumes", "volumes", name, "volume")["id"]
     mapping = {"source_type": "volume", "destination_type": "volume", "boot_index": -1, "uuid": id}
     if has_path:
         if not takes_path:
             raise Failure(f"--volume {text}: a virtual machine mounts its volumes itself, so omit the path", code=2)
-        mapping["tag"], body.setdefault("metadata", {})[MOUNT + id] = id, f"/{path}"
+        mapping["tag"] = id
+        body.setdefault("metadata", {}).update(for_mount(id, f"/{path}"))
     body.setdefault("block_device_mapping_v2", []).append(mapping)
 
 

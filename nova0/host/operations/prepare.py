@@ -59,7 +59,8 @@ def redefine(guests: Guests, instance: Instance, networks: list[NetworkView]) ->
 def cache_image(guests: Guests, image: ImageRef, progress: Progress) -> None:
     """See ComputeAPI.cache_image."""
     for part in image.parts() if guests.driver.needs_files() else ():
-        guests.images.fetch(part, lambda percent: progress({"stage": "image", "percent": percent}))
+        file = guests.images.fetch(part, lambda percent: progress({"stage": "image", "percent": percent}))
+        guests.driver.prepare_image(part, file)
 
 
 def fetch_medium(guests: Guests, instance: Instance, watch: Callable[[int], None]) -> Path | None:

@@ -15,6 +15,7 @@ from nova0.objects.capabilities import EXTERNAL, MAX_DRIVERS, VM, mode_name, vm_
 from nova0.objects.diagnostics import GuestCounters
 from nova0.objects.errors import DriverError, NotSupported
 from nova0.objects.host import HostState, Trouble
+from nova0.objects.image import ImageRef
 from nova0.objects.instance import GuestSpec, Instance
 from nova0.objects.states import ConsoleKind
 from nova0.relay import End
@@ -127,6 +128,10 @@ class Combined(_Forwarding, Driver):
 
     def define(self, instance: Instance, disks: GuestDisks) -> None:
         self.for_server(instance).define(instance, disks)
+
+    def prepare_image(self, image: ImageRef, file: Path) -> None:
+        for part in self._parts:
+            part.prepare_image(image, file)
 
     def remove(self, uuid: str) -> None:
         for part in reversed(self._parts):  # A definition that failed may have left files without a guest.

@@ -30,6 +30,7 @@ from nova0.objects.devices import FirmwareState
 from nova0.objects.diagnostics import Diagnostics, GuestCounters
 from nova0.objects.errors import DriverError, NotSupported
 from nova0.objects.host import HostState, Trouble
+from nova0.objects.image import ImageRef
 from nova0.objects.instance import BlankDisk, GuestSpec, Instance
 from nova0.objects.network.topology import Port
 from nova0.objects.states import PowerState
@@ -260,6 +261,9 @@ class Driver(ABC):
         """Write its root disk as it is at this moment into `target`, an empty file of `owner`. `check` is called now
         and then; what it raises ends the copy."""
         raise NotSupported(f"{self.host}: the {self.name} driver cannot copy a server's disk")
+
+    def prepare_image(self, image: ImageRef, file: Path) -> None:  # noqa: B027
+        """Do the slow work for a downloaded image now, so that `define` is quick. A rebuilt guest is still running."""
 
     def prepare_copy(
         self, instance: Instance, disks: list[Path], check: Callable[[], None]

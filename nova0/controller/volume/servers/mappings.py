@@ -59,6 +59,7 @@ def for_host(
             multiattach=bool((volume := VolumeRow.one("id", row.volume_id)) and volume.multiattach),
             tag=fields.name(row.tag or ""),
             path=fields.name(_path(row, metadata or {})),
+            copies_files=(metadata or {}).get(f"{server_properties.NO_COPY}{row.tag}") != "true",
             limits=qos.limits_of(volume.type_id if volume else ""),
         )
         for row in rows

@@ -3,57 +3,21 @@
 from __future__ import annotations
 
 import ipaddress
-import os
 import shutil
-import time
 from collections.abc import Callable
-from contextlib import suppress
 from pathlib import Path
 
-from nova0.host.guests.locks import Locks
-from nova0.host.virt.lxc import disks
 from nova0.host.virt.lxc.config import IDS
 from nova0.host.virt.lxc.setup import Addressing, Setup
+from nova0.host.virt.lxc.tar_filter import NOBODY
 from nova0.objects import oci
 from nova0.objects.errors import DriverError
-from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
 from nova0.objects.network.topology import FixedIpv4, Port
 from nova0.system import atomic_file
 from nova0.system.packages import install_hint
-from nova0.system.threads import offload
 
 USER_CONFIG = "user.conf"
-MAX_UNUSED_S = 86400.0
-
-
-class FlatImages:
-    """Caches each OCI image as a plain tar archive, so that its layers are applied only once."""
-
-    def __init__(self, directory: Path) -> None:
-        self.directory, self._locks = directory, Locks()
-
-    def get(self, image: ImageRef, archive: Path, disk: Path, size_gb: int, owner: int) -> Path:
-        flat = self.directory / f"{image.sha512[:64]}.tar"
-        with self._locks.hold(flat.name):
-            if not flat.exists():
-                if shutil.which("umoci") is None:
-                    raise DriverError(f"OCI images need umoci: {install_hint('umoci')}")
-                self.directory.mkdir(mode=0o700, exist_ok=True)
-                try:
-                    disks.flatten(archive, flat.with_suffix(".part"), disk, size_gb, owner)
-                    offload(atomic_file.move, flat.with_suffix(".part"), flat)
-                finally:
-                    flat.with_suffix(".part").unlink(missing_ok=True)
-            os.utime(flat)
-        return flat
-
-    def clean(self) -> None:
-        """Delete the archives from which no container was made lately."""
-        for path in self.directory.glob("*"):
-            with self._locks.hold(path.name), suppress(FileNotFoundError):
-                if path.stat().st_mtime < time.time() - MAX_UNUSED_S:
-                    offload(path.unlink)
 
 
 def configure(instance: Instance, process: oci.Process, setup: Setup, directory: Path) -> str:
@@ -119,9 +83,9 @@ def resolve_user(setup: Setup, read: Callable[[str], str]) -> str:
     _, _, uid, gid, _, home, *_ = next((one for one in users if user in (one[0], one[2])), ["", "", user, "0", "", ""])
     if group:
         gid = next((one[2] for one in groups if one[0] == group), group)
-    if not all(id.isascii() and id.isdecimal() and len(id) < 6 and int(id) < IDS for id in (uid, gid)):
-        raise DriverError(f"the image's user {setup.user} does not exist in it, or has an ID above {IDS - 1}")
-    setup.uid, setup.gid = int(uid), int(gid)
+    if not all(id.isascii() and id.isdecimal() and len(id) <= 10 for id in (uid, gid)):
+        raise DriverError(f"the image's user {setup.user} does not exist in it")
+    setup.uid, setup.gid = (int(id) if int(id) < IDS else NOBODY for id in (uid, gid))  # Its files have that owner too.
     # LXC ignores lxc.init.groups in a user namespace, so the process has no supplementary groups.
     settings: dict[str, object] = {"init.uid": setup.uid, "init.gid": setup.gid}
     settings["environment"] = f"HOME={home if home and home.isprintable() else '/'}"

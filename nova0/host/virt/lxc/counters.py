@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from nova0.host.virt.lxc import config, helper, volume_mount
+from nova0.host.virt.lxc import config, helper, overlay, volume_mount
 from nova0.host.virt.lxc.setup import Setup
 from nova0.host.virt.supervised.driver import Guest
 from nova0.objects.diagnostics import MAX_FILE_SYSTEMS, FileSystem, GuestCounters
@@ -50,6 +50,12 @@ def of_cgroup(membership: str, cgroups: Path = config.CGROUPS) -> tuple[int, int
 def freezer_of(guest: Guest) -> Path:
     """Return the state file of a container's freezer in cgroup v1. Raise OSError or LookupError."""
     return Path(f"{config.CGROUPS}/freezer{_cgroup_paths(_find_processes(guest)[1])['freezer']}/freezer.state")
+
+
+def memory_cgroup_of(guest: Guest) -> Path:
+    """Return the directory of a running container's memory cgroup. Raise OSError or LookupError."""
+    paths = _cgroup_paths(_find_processes(guest)[1])
+    return Path(f"{config.CGROUPS}/memory{paths['memory']}" if "memory" in paths else f"{config.CGROUPS}{paths['']}")
 
 
 def _cgroup_paths(membership: str) -> dict[str, str]:
@@ -105,6 +111,8 @@ def _children(pid: int) -> Iterator[int]:
 def _mount(directory: str, path: str, attachment_id: str | None) -> tuple[FileSystem, tuple[int, int]]:
     """Return the file system on a loop device, and the bytes that were read from and written to that device."""
     device, space = os.stat(directory).st_dev, os.statvfs(directory)
+    if os.major(device) != LOOP_MAJOR and attachment_id is None:
+        device = int(_text(directory + overlay.DEVICE_SUFFIX))
     if os.major(device) != LOOP_MAJOR:
         raise FileNotFoundError(directory)
     io = _text(f"/sys/dev/block/{LOOP_MAJOR}:{os.minor(device)}/stat").split()

@@ -137,8 +137,9 @@ def _log(guest: Guest, answer: Answer, was_paused: bool) -> None:
 
 def remove_scratch_files(guest: Guest) -> None:
     """Delete the incomplete disks that a killed agent has left."""
-    for path in (guest.directory / SCRATCH, *guest.directory.glob("*.part.img")):
+    for path in (guest.directory / SCRATCH, guest.directory / files.REPACKED, *guest.directory.glob("*.part.img")):
         offload(path.unlink, missing_ok=True)
+    files.release_images(guest.directory)
 
 
 def can_trace() -> bool:

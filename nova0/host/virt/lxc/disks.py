@@ -1,4 +1,4 @@
-"""Creates, copies and reads the ext4 files of containers.
+"""Creates, copies and reads the ext4 files of containers. DESIGN.md describes their two layouts.
 
 The host creates each file system and unpacks a tar archive into it, because mounting a file system that a tenant has
 written would expose the host's kernel.
@@ -7,49 +7,129 @@ written would expose the host's kernel.
 from __future__ import annotations
 
 import os
+import re
+import secrets
+import shlex
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
+
+import msgspec
 
 from nova0.disk_image import layout
 from nova0.host.disk import ownership
+from nova0.host.virt.lxc import overlay, tar_filter
 from nova0.host.virt.lxc.helper import LXC_PATH
 from nova0.host.virt.supervised import machine
 from nova0.host.virt.supervised.driver import GIB
 from nova0.objects.errors import DriverError, ImageUnusable, NoSpace
-from nova0.system import atomic_file
+from nova0.system import atomic_file, programs
 from nova0.system.threads import offload
 
 PRIVATE_MOUNTS = ("unshare", "--mount", "--propagation", "slave", "sh")
 TIMEOUT_S = 3600.0
-_DECOMPRESS = {"tar": (), "gzip": ("--gzip",), "xz": ("--xz",)}
+IMAGE_SUFFIX, REPACKED = ".base", "repacked.tar"
+INODE_RATIO, INODE_BYTES = 16384, 256  # These are the defaults of mke2fs.
+_LABEL_OFFSET, _LABEL_BYTES = 0x478, 16  # This is the volume name in the ext4 superblock.
 
 
-def unpack(archive: Path, disk: Path, size_gb: int, owner: int) -> None:
-    """Replace `disk` atomically with a new file system that has the archive's files. `owner` is the first ID."""
-    packing = layout.packed(ownership.read_at(archive, 0, layout.HEAD_BYTES))
-    if packing not in _DECOMPRESS:
-        raise ImageUnusable("unpacking the root file system: the image is not a tar archive")
-    with _new_file_system(disk, _size(archive, size_gb), owner) as part:
-        _confined(
-            part, owner, archive, os.devnull, "--extract", "--same-owner", "--same-permissions", *_DECOMPRESS[packing]
-        )
+class SharedImage(msgspec.Struct, frozen=True):
+    """Describes a read-only file system that has the files of an image in its directory /root."""
+
+    label: str  # The file is LABEL.base, and each disk that depends on it has this volume name.
+    used_bytes: int
+    inodes: int
+    notes: list[str]  # These sentences say how the files differ from the archive.
+
+    def file(self, directory: Path) -> Path:
+        return directory / (self.label + IMAGE_SUFFIX)
+
+
+def size_of(archive: Path, size_gb: int) -> int:
+    """Return the bytes of a disk. A flavor without a disk size gets one from the size of the archive."""
+    return size_gb * GIB or GIB + 4 * archive.stat().st_size
+
+
+def unpack(archive: Path, disk: Path, size_gb: int, owner: int) -> list[str]:
+    """Replace `disk` atomically with a file system that has the archive's files, and return notes about changed files.
+
+    `owner` is the first ID."""
+    _require_tar(archive)
+    with _new_file_system(disk, size := size_of(archive, size_gb), owner) as part, _unpacking(size):
+        *notes, _ = _confined(_mount(part), owner, archive, "/dev/stdout", "--extract", ".").splitlines()
         offload(atomic_file.move, part, disk)
+    return notes
 
 
-def flatten(archive: Path, target: Path, disk: Path, size_gb: int, owner: int) -> None:
-    """Apply the layers of an OCI archive in a scratch disk beside `disk`, and write the result as a tar archive."""
-    with _new_file_system(disk, _size(archive, size_gb) + archive.stat().st_size, owner) as part:
-        _confined(part, owner, archive, target, "--flatten")
+def unpack_shared(archive: Path, directory: Path, size: int, *, is_oci: bool) -> SharedImage:
+    """Create a shared image in `directory`, whose files may take up to `size` bytes."""
+    _require_tar(archive)
+    label, owner = secrets.token_hex(_LABEL_BYTES // 2), overlay.IMAGE_OWNER
+    file = directory / (label + IMAGE_SUFFIX)
+    scratch = size + archive.stat().st_size if is_oci else 0  # The archive and its filtered layers are deleted again.
+    with _new_file_system(file, size + scratch, owner, "-O", "^has_journal,^resize_inode") as part, _unpacking(size):
+        mode = "--layers" if is_oci else "--extract"
+        *notes, usage = _confined(_mount(part, "discard"), owner, archive, "/dev/stdout", mode, "root").splitlines()
+        offload(atomic_file.move, part, file)
+    block_bytes, blocks, free_blocks, inodes, free_inodes = map(int, usage.split())
+    return SharedImage(label, (blocks - free_blocks) * block_bytes, inodes - free_inodes, notes)
+
+
+def create_over(image: SharedImage, cache: Path, disk: Path, size: int, owner: int) -> None:
+    """Create a disk that stores only the changes to an image. Raise NoSpace, or DriverError if the kernel cannot."""
+    with _unpacking(size, DriverError):
+        if (inodes := size // INODE_RATIO - image.inodes) < 16:
+            raise NoSpace("no inodes are left")
+        with suppress(FileExistsError):  # The link keeps the image when it leaves the cache.
+            os.link(image.file(cache), image.file(disk.parent))
+        with _new_file_system(disk, size, 0, "-L", image.label, "-N", inodes, "-b", 4096) as part:
+            mount = mount_command(part, owner, str(image.used_bytes + image.inodes * INODE_BYTES))
+            _confined(mount, owner, os.devnull, os.devnull, "--mount")
+            offload(atomic_file.move, part, disk)
+
+
+def image_of(disk: Path) -> Path | None:
+    """Return the shared image on which a disk or a snapshot depends, if it has one."""
+    label = ownership.read_at(disk, _LABEL_OFFSET, _LABEL_BYTES)
+    return disk.with_name(label.decode() + IMAGE_SUFFIX) if re.fullmatch(rb"[0-9a-f]{16}", label) else None
+
+
+def release_images(directory: Path) -> None:
+    """Remove a container's links to the images that none of its disks and snapshots needs."""
+    for link in set(directory.glob("*" + IMAGE_SUFFIX)) - set(map(image_of, directory.glob("*.img"))):
+        offload(link.unlink)
+
+
+def mount_command(disk: Path, owner: int, mode: str) -> str:
+    """Return a shell command that mounts a disk over its image on a further argument, or nothing if it has no image."""
+    if (image := image_of(disk)) is None:
+        return ""
+    if not image.exists():
+        raise DriverError(f"{image} is missing, which has the unchanged files of the disk: restore or rebuild the server")
+    return shlex.join([*programs.python_module(overlay.__name__), str(disk), str(image), str(owner), mode])
 
 
 def pack(disk: Path, target: Path, owner: int) -> None:
-    _confined(disk, owner, os.devnull, target, "--create", "--sparse", ".")
+    """Write the files of a disk or of a shared image as a tar archive."""
+    if disk.suffix == IMAGE_SUFFIX:
+        _confined(_mount(disk, "ro"), overlay.IMAGE_OWNER, os.devnull, target, "--create", "root")
+    else:
+        _confined(mount_command(disk, owner, "read") or _mount(disk), owner, os.devnull, target, "--create", ".")
+
+
+def repack(source: Path, disk: Path, size_gb: int, owner: int) -> None:
+    """Replace `disk` atomically with a file system that has its own copy of all files of a disk or a shared image."""
+    archive = disk.with_name(REPACKED)
+    try:
+        pack(source, archive, owner)
+        unpack(archive, disk, size_gb, owner)
+    finally:
+        offload(archive.unlink, missing_ok=True)
 
 
 def read(disk: Path, owner: int, path: str) -> str:
     """Return the beginning of a text file, or nothing if it does not exist."""
-    return _confined(disk, owner, os.devnull, "/dev/stdout", "--read", path)
+    return _confined(mount_command(disk, owner, "read") or _mount(disk), owner, os.devnull, "/dev/stdout", "--read", path)
 
 
 def clone(disk: Path, target: Path) -> None:
@@ -62,28 +142,41 @@ def clone(disk: Path, target: Path) -> None:
         part.unlink(missing_ok=True)
 
 
-def _size(archive: Path, size_gb: int) -> int:
-    return size_gb * GIB or GIB + 4 * archive.stat().st_size
+def _require_tar(archive: Path) -> None:
+    if layout.packed(ownership.read_at(archive, 0, layout.HEAD_BYTES)) not in ("tar", "gzip", "xz"):
+        raise ImageUnusable("unpacking the root file system: the image is not a tar archive")
 
 
 @contextmanager
-def _new_file_system(disk: Path, size: int, owner: int) -> Iterator[Path]:
+def _new_file_system(disk: Path, size: int, owner: int, *options: str | int) -> Iterator[Path]:
     part = disk.with_suffix(".part.img")
     features = f"root_owner={owner}:{owner},lazy_itable_init=1,lazy_journal_init=1,nodiscard"
     try:
         part.unlink(missing_ok=True)
-        machine.run("mke2fs", "-q", "-t", "ext4", "-m", 0, "-E", features, part, f"{size >> 10}k")
+        machine.run("mke2fs", "-q", "-t", "ext4", "-m", 0, "-E", features, *options, part, f"{size >> 10}k")
         yield part
-    except NoSpace:
-        raise NoSpace(
-            f"unpacking the root file system: it does not fit into {size / GIB:.0f} GiB, or the host's disk is full"
-        ) from None
-    except DriverError as error:
-        raise ImageUnusable(f"unpacking the root file system: {error.message}") from None
     finally:
         part.unlink(missing_ok=True)
 
 
-def _confined(disk: Path, owner: int, source: Path | str, target: Path | str, *options: str) -> str:
-    script = Path(__file__).with_name("tar.sh")
-    return machine.run(*PRIVATE_MOUNTS, script, disk, LXC_PATH, owner, source, target, *options, timeout_s=TIMEOUT_S)
+@contextmanager
+def _unpacking(size: int, failure: type[DriverError | ImageUnusable] = ImageUnusable) -> Iterator[None]:
+    try:
+        yield
+    except NoSpace:
+        raise NoSpace(
+            f"unpacking the root file system: it does not fit into {size / GIB:.0f} GiB, or the host's disk is full: "
+            "choose a larger flavor or --disk"
+        ) from None
+    except DriverError as error:
+        raise failure(f"unpacking the root file system: {error.message}") from None
+
+
+def _mount(disk: Path, option: str = "rw") -> str:
+    return shlex.join(["mount", "-t", "ext4", "-o", f"loop,nodev,nosuid,noinit_itable,{option}", str(disk)])
+
+
+def _confined(mount: str, owner: int, source: Path | str, target: Path | str, *mode: str) -> str:
+    script, cleaner = Path(__file__).with_name("tar.sh"), shlex.join(programs.python_module(tar_filter.__name__))
+    arguments = (mount, cleaner, LXC_PATH, owner, source, target, *mode)
+    return machine.run(*PRIVATE_MOUNTS, script, *arguments, timeout_s=TIMEOUT_S)

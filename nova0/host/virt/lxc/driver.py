@@ -6,6 +6,7 @@ import json
 import logging
 import os
 import re
+import shlex
 import shutil
 import socket
 import tempfile
@@ -24,7 +25,7 @@ from nova0.disk_image import layout
 from nova0.drivers.findings import Look
 from nova0.host.shares import sources, usb
 from nova0.host.virt.driver import GuestDisks, disk_name
-from nova0.host.virt.lxc import application, config, counters, disk_copies, helper
+from nova0.host.virt.lxc import application, config, counters, disk_copies, helper, images, out_of_memory
 from nova0.host.virt.lxc import disks as files
 from nova0.host.virt.lxc.control import ContainerControl
 from nova0.host.virt.lxc.sessions import ContainerConsoles
@@ -38,17 +39,19 @@ from nova0.objects.backup import Bitmaps
 from nova0.objects.capabilities import CONTAINER, MOUNT, VETH, Capabilities, Operation
 from nova0.objects.diagnostics import GuestCounters
 from nova0.objects.errors import DriverError, ImageUnusable, NoSpace
-from nova0.objects.host import HostState
+from nova0.objects.host import HostState, Trouble
+from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
 from nova0.objects.network.topology import Port
 from nova0.objects.share import DIRECTORY, USB
-from nova0.system import atomic_file
+from nova0.system import atomic_file, programs
 from nova0.system.packages import install_hint
 from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
 _HERE = Path(__file__).parent
 STOP_TIMEOUT_S = 9.0  # An application is killed by the second shutdown request, which follows after 10 s.
+OOM_CAUSE_S, OOM_ISSUE_S = 30.0, 3600.0  # For this long, an out-of-memory kill explains a stop and is a health issue.
 FREEZE_POLLS, FREEZE_POLL_INTERVAL_S = 200, 0.005
 
 
@@ -91,7 +94,7 @@ class LxcDriver(ContainerControl):
 
     def __init__(self, host: str, cluster_id: str, state_dir: Path, **addresses: str) -> None:
         super().__init__(host, cluster_id, state_dir, **addresses)
-        self._flat_images = application.FlatImages(self.directory / "_images")
+        self._images = images.ImageCache(self.directory / "_images")
         self._stop_requests: dict[str, float] = {}
         self._copies = disk_copies.DiskCopies(self)
 
@@ -148,16 +151,15 @@ class LxcDriver(ContainerControl):
             raise DriverError(f"host directories in containers need bindfs: {install_hint('bindfs')}")
         if not disk.exists():
             archive, is_received = self.source_of_root(instance, disks)
-            if (
-                not is_received
-                and instance.image
-                and instance.image.container_format == oci.ARCHIVE
-                and oci.is_oci(instance.image_properties)
-            ):
-                archive = self._flat_images.get(instance.image, archive, disk, size_gb, owner)
-            files.unpack(archive, disk, size_gb, owner)
+            if instance.image and not is_received:
+                notes = self._images.create_disk(instance.image, archive, disk, size_gb, owner, may_overlay=True)
+            else:
+                notes = files.unpack(archive, disk, size_gb, owner)
             if is_received:
                 offload(archive.unlink)
+            with suppress(OSError), open(guest.directory / monitor.LOG, "a") as log:
+                log.writelines(f"nova0: warning: in the image, {note}\r\n" for note in notes)
+        (guest.directory / out_of_memory.REMEDY).unlink(missing_ok=True)
         text, arguments = config.text(instance, owner), []
         if oci.is_oci(instance.image_properties):
             try:
@@ -184,12 +186,32 @@ class LxcDriver(ContainerControl):
                 )
                 atomic_file.write(guest.directory / application.USER_CONFIG, text, sync=False)
             setup.save(guest)
+            self._write_scripts(guest, setup)
             started.unlink(missing_ok=True)
         try:
             super().start(uuid)
         except DriverError:
             if not (setup.is_application and started.exists()):  # An application may finish at once.
                 raise
+
+    def _write_scripts(self, guest: Guest, setup: Setup) -> None:
+        """Write the commands that start.sh runs. A restored snapshot may have changed the layout of the disk."""
+        disk = guest.directory / setup.disk
+        mount = files.mount_command(disk, self.first_id_of(guest), "write") if setup.disk else ""
+        stop = f"exec {shlex.join(programs.python_module(out_of_memory.__name__))}\n"
+        for name, text in (("overlay", mount), ("stop-hook", stop)):
+            if not (path := guest.directory / name).exists() or path.read_text() != text:
+                atomic_file.write(path, text, sync=False)
+
+    def prepare_image(self, image: ImageRef, file: Path) -> None:
+        if image.disk_format == layout.ROOT_TAR and (images.has_layers(image) or images.may_share(image)):
+            with suppress(DriverError, ImageUnusable, NoSpace, OSError):  # `build` tries again, and reports the error.
+                self._images.prepare(image, file)
+
+    def drop_disk(self, uuid: str, disk: str) -> None:
+        super().drop_disk(uuid, disk)
+        if guest := self._guests.get(uuid):
+            files.release_images(guest.directory)
 
     def start_timeout_s(self, guest: Guest) -> float:
         """Allow for the file system check of large volumes."""
@@ -261,10 +283,21 @@ class LxcDriver(ContainerControl):
         return 0 <= os.stat(node).st_uid - self.first_id_of(guest) < config.IDS
 
     def tend(self) -> None:
-        self._flat_images.clean()
+        self._images.clean()
+        for guest in [one for one in self._guests.values() if one.monitor]:
+            with suppress(OSError, LookupError, ValueError):  # The container is starting or stopping.
+                out_of_memory.check(guest.directory, counters.memory_cgroup_of(guest))
+
+    def troubles(self) -> list[Trouble]:
+        since = time.time() - OOM_ISSUE_S
+        return super().troubles() + [
+            Trouble(what=f"container {uuid} ran {out_of_memory.WHAT}", remedy=remedy, server=uuid)
+            for uuid, guest in self._guests.items()
+            if (remedy := out_of_memory.remedy_if_recent(guest.directory, since))
+        ]
 
     def sweep(self) -> list[str]:
-        offload(shutil.rmtree, self._flat_images.directory, ignore_errors=True)
+        offload(shutil.rmtree, self._images.directory, ignore_errors=True)
         return super().sweep()
 
     def grow_disk(self, copy: Path, size_gb: int) -> None:
@@ -331,7 +364,9 @@ class LxcDriver(ContainerControl):
 
     def stopped(self, guest: Guest) -> None:
         """Delete the veth pairs that the kernel would delete only later, and take back the USB devices."""
-        self._stop_requests.pop(guest.uuid, None)
+        was_requested = self._stop_requests.pop(guest.uuid, None) is not None or guest.is_killed
+        if not was_requested and (remedy := out_of_memory.remedy_if_recent(guest.directory, time.time() - OOM_CAUSE_S)):
+            guest.reason = f"the container ran {out_of_memory.WHAT}: {remedy}"
         for peer, tap, *_ in map(str.split, self._ports(guest)):
             if not _exists(peer):
                 with suppress(DriverError):

@@ -127,7 +127,7 @@ def _copy(disk: str, mirror: Mirror, cleanup: ExitStack) -> None:
     _answer(copied_bytes=_copy_while_running(root, mirror, trace) if trace else 0)
     if not os.read(0, 1):
         raise EOFError
-    _flush(root)
+    mounts.flush(root)
     copied = 0
     for _ in range(MAX_ROUNDS):  # ext4 still discards freed blocks after a flush.
         ranges = trace.take() if trace else None
@@ -144,7 +144,7 @@ def _copy_while_running(root: int, mirror: Mirror, trace: WriteTrace) -> int:
     total = whole = mirror.copy(None)
     mirror.sync()
     for _ in range(MAX_ROUNDS):
-        _flush(root)
+        mounts.flush(root)
         total += (copied := mirror.copy(trace.take()))
         mirror.sync()
         if copied <= SMALL_ROUND_BYTES or total > 3 * whole:
@@ -162,12 +162,6 @@ def _mount(disk: str) -> int:
     os.mkdir(_MOUNT_POINT)
     run("mount", "-t", "ext4", "-o", "loop,nodev,nosuid,discard,noinit_itable", disk, _MOUNT_POINT)
     return os.open(_MOUNT_POINT, os.O_RDONLY | os.O_DIRECTORY)
-
-
-def _flush(root: int) -> None:
-    """Write the file system's cached data to its disk, including the pages of shared memory mappings."""
-    if _libc.syncfs(root):
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
 
 
 def _answer(**fields: object) -> None:

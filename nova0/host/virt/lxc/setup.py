@@ -20,6 +20,7 @@ class VolumeMount(msgspec.Struct):
     read_only: bool
     delay_s: int  # I/O waits this long for a connector that has exited.
     limits: dict[str, int]  # The keys are QEMU's.
+    copies_files: bool = True
 
 
 class Addressing(msgspec.Struct):
@@ -38,6 +39,7 @@ class Setup(msgspec.Struct, kw_only=True):
     uid: int = 0
     gid: int = 0
     directory: str = "/"
+    volume_paths: list[str] = []  # These are the image's VOLUME directories.
     files: dict[str, str] = {}
     network: dict[str, Addressing] = {}  # The keys are MAC addresses.
 
@@ -58,9 +60,8 @@ class Setup(msgspec.Struct, kw_only=True):
         if repeated := [path for path in paths if paths.count(path) > 1]:
             raise DriverError(f"two volumes or shares would be mounted on {repeated[0]}: choose another path")
         command = shlex.join([*programs.python_module(helper.__name__), str(guest.directory), "start"])
+        offload(atomic_file.write, guest.directory / helper.SETUP, msgspec.json.encode(self))
         if self.volumes or self.shares or self.is_application:
-            offload(atomic_file.write, guest.directory / helper.SETUP, msgspec.json.encode(self))
             offload(atomic_file.write, guest.directory / "hook", f"exec {command}\n")
         else:
-            for name in ("hook", helper.SETUP):
-                (guest.directory / name).unlink(missing_ok=True)
+            (guest.directory / "hook").unlink(missing_ok=True)

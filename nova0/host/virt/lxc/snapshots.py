@@ -45,17 +45,14 @@ class ContainerSnapshots(CopiedSnapshots):
             elif copy.stat().st_size >= size_gb * GIB:
                 files.clone(copy, disk)
             else:
-                archive = self._directory / "resized.tar"
-                try:
-                    files.pack(copy, archive, owner)
-                    files.unpack(archive, disk, size_gb, owner)
-                finally:
-                    offload(archive.unlink, missing_ok=True)
+                files.repack(copy, disk, size_gb, owner)
+            files.release_images(self._directory)
 
     def delete(self, name: str) -> None:
         super().delete(name)
         for path in self._directory.glob(f"{name}.snapshot.*"):
             offload(path.unlink)
+        files.release_images(self._directory)
 
     def export(self, name: str, target: Path, check: Callable[[], None]) -> None:
         if self._copy(name).exists():

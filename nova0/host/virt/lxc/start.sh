@@ -7,7 +7,11 @@ mkdir -p "$lxcpath"
 mount -t tmpfs -o mode=755 lxc "$lxcpath"
 mkdir "$lxcpath/$name" "$lxcpath/rootfs"
 # mount reuses the file's loop device if there is one, so the file system can never be mounted twice.
-mount -t ext4 -o loop,nodev,discard,noinit_itable "$1" "$lxcpath/rootfs"
+if [ -s overlay ]; then
+    eval "$(cat overlay)" '"$lxcpath/rootfs"'
+else
+    mount -t ext4 -o loop,nodev,discard,noinit_itable "$1" "$lxcpath/rootfs"
+fi
 
 policy=${3-} began=$(date +%s)
 shift 2
@@ -16,6 +20,7 @@ if [ -n "$policy" ]; then
     set -- --logfile "$PWD/lxc.log" --logpriority INFO -- "$@" # Only this log has the program's exit status.
 fi
 if [ -e hook ]; then set -- -s 'lxc.hook.start-host=/bin/sh "${LXC_CONFIG_FILE%/*}/hook"' "$@"; fi
+if [ -e stop-hook ]; then set -- -s 'lxc.hook.stop=/bin/sh "${LXC_CONFIG_FILE%/*}/stop-hook"' "$@"; fi
 network= number=0
 while read -r link _ mac mtu; do
     # A missing interface was attached to the running container and has gone with it. The agent attaches it again.
@@ -26,7 +31,7 @@ while read -r link _ mac mtu; do
     number=$((number + 1))
 done <ports
 
-rm -f reboot lxc.log
+rm -f reboot lxc.log oom-kills
 status=0
 # If LXC finds newuidmap, it requires an entry in /etc/subuid even for root. PATH hides the program, except where
 # the sbin directories are links to bin. There, a mount in this private namespace hides it.

@@ -1,16 +1,20 @@
 #!/bin/sh
-# Runs tar on a container's disk: tar.sh DISK MOUNT_POINT FIRST_ID INPUT OUTPUT --extract|--create [OPTION...]. The
-# caller provides a new mount namespace. tar runs in a user namespace with the container's IDs, and sees only the disk
-# and the host's programs, so an archive cannot reach anything else. Two further modes have the same confinement:
-# --flatten turns an OCI archive into a plain one, and --read FILE prints a file.
+# Runs tar on a container's disk: tar.sh MOUNT FILTER MOUNT_POINT FIRST_ID INPUT OUTPUT MODE [ARGUMENT...]. MOUNT and
+# FILTER are shell commands: one mounts the disk on a directory, and the other runs tar_filter.py. The caller provides a
+# new mount namespace. tar runs in a user namespace with the container's IDs, and sees only the disk and the host's
+# programs, so an archive cannot reach anything else. These are the modes:
+#   --extract DIRECTORY   unpacks an archive, and prints the used blocks and inodes after the filter's notes
+#   --layers DIRECTORY    does the same with an OCI archive
+#   --create DIRECTORY    writes an archive
+#   --read FILE           prints a file
+#   --mount               only mounts the disk
 set -eu
-disk=$1 jail=$2 first_id=$3 mode=$6
-exec <"$4" >"$5"
-shift 5
+mount=$1 filter=$2 jail=$3 first_id=$4 mode=$7 path=${8-}
+exec <"$5" >"$6"
 mkdir -p "$jail"
 mount -t tmpfs -o mode=755 jail "$jail"
 mkdir -m 755 "$jail/disk"
-mount -t ext4 -o loop,nodev,nosuid,noinit_itable "$disk" "$jail/disk"
+eval "$mount" '"$jail/disk"'
 cd "$jail"
 for directory in usr bin lib lib64; do
     if [ -L /$directory ]; then
@@ -20,7 +24,6 @@ for directory in usr bin lib lib64; do
         mount --bind -o ro /$directory $directory
     fi
 done
-if [ "$mode" = --extract ]; then rmdir disk/lost+found; fi # Its owner is outside the container's IDs.
 
 confined() {
     # If LXC finds newuidmap, it requires an entry in /etc/subuid even for root.
@@ -29,18 +32,30 @@ confined() {
         /usr/bin/env PATH=/usr/local/bin:/usr/bin:/bin "$@"
 }
 archive() {
-    confined tar --file=- --directory=/disk --numeric-owner --acls --xattrs --xattrs-include=security.capability \
-        --xattrs-include='user.*' --anchored --exclude='./dev/*' --exclude='dev/*' --warning=none "$@"
+    confined tar --file=- --directory="/disk/$path" --numeric-owner --acls --xattrs \
+        --xattrs-include=security.capability --xattrs-include='user.*' --anchored --exclude='./dev/*' \
+        --exclude='dev/*' --warning=none "$@"
 }
 case $mode in
-    --read) confined sh -c '[ ! -f "$0" ] || head -c 1048576 "$0"' "/disk$2" ;;
-    --flatten)
-        # umoci skips device nodes only if /proc shows that it runs in a user namespace.
+    --read) confined sh -c '[ ! -f "$0" ] || head -c 1048576 "$0"' "/disk$path" ;;
+    --create) archive --create --sparse . ;;
+    --extract)
+        rmdir disk/lost+found # Its owner is outside the container's IDs.
+        install -d -m 755 -o "$first_id" -g "$first_id" "disk/$path"
+        mkfifo -m 600 filtered
+        exec 3<&0
+        eval "exec $filter" '"$first_id" "$jail/filtered"' <&3 &
+        archive --extract --same-owner --same-permissions <filtered >&2
+        wait $! ;;
+    --layers)
+        # umoci runs in a user namespace only if /proc shows that.
         mkdir proc
         namespaces="--net --pid --kill-child --mount-proc"
-        confined tar --extract --file=- --directory=/disk --one-top-level=image --no-same-owner
-        confined umoci --log=error raw unpack --image /disk/image:latest /disk/root >&2
-        archive --create --sparse --directory=root . ;;
-    *) archive "$@" ;;
+        confined mkdir /disk/image
+        confined tar --extract --file=- --directory=/disk/image --no-same-owner >&2
+        eval "$filter" '"$first_id" "$jail/disk/image"'
+        confined umoci --log=error raw unpack --image /disk/image:latest "/disk/$path" >&2
+        confined rm -r /disk/image ;;
 esac
+case $mode in --extract|--layers) sync -f disk; stat -f -c '%S %b %f %c %d' disk ;; esac
 umount disk

@@ -18,6 +18,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
+from nova0.host.virt.lxc import volume_files
 from nova0.host.virt.lxc.namespaces import Container, run
 from nova0.system import mounts
 
@@ -25,6 +26,8 @@ DISK, MOUNTED, MAPPED = (f"{mounts.SCRATCH}/{name}" for name in ("disk", "mounte
 BLANK_BYTES = 4 << 20  # A volume counts as new if it begins with this many zeros.
 POLL_INTERVAL_S = 0.02
 _MAGIC, _STORED_OPTIONS = slice(0x438, 0x43A), slice(0x600, 0x640)  # These are fields of the ext4 superblock.
+# e2fsck must neither create a missing lost+found nor count that as damage.
+_E2FSCK_CONFIG = "[problems]\n0x030004 = {\nforce_no = true\nno_ok = true\n}\n"
 
 
 def lock_name(attachment_id: str) -> str:
@@ -55,6 +58,8 @@ def mount(container: Container, attachment_id: str, setup: dict[str, Any]) -> No
             mounts.attach(mounts.clone(root, user_namespace=container.namespace("user")), MAPPED)
         finally:
             os.close(root)
+        if setup["files"] and not volume["read_only"]:
+            volume_files.fill(container, MAPPED, volume["path"], copies=volume.get("copies_files", True))
         container.mount(MAPPED, volume["path"])
     except OSError:
         _release(daemon)
@@ -90,10 +95,14 @@ def _export(volume: dict[str, Any]) -> int:
 def _check(read_only: bool, setup: dict[str, Any]) -> None:
     """Format a new volume, or verify and grow its file system, all without privileges."""
     os.chown(DISK, user := setup["first_id"] + 65535, user)
-    unprivileged = partial(run, user=user, group=user, extra_groups=[], cwd="/")
+    with open(config := f"{mounts.SCRATCH}/e2fsck.conf", "w") as file:
+        file.write(_E2FSCK_CONFIG)
+    environment = os.environ | {"E2FSCK_CONFIG": config}
+    unprivileged = partial(run, user=user, group=user, extra_groups=[], cwd="/", env=environment)
     if _head() == bytes(BLANK_BYTES) and not read_only:
         features = f"root_owner={setup['uid']}:{setup['gid']},lazy_itable_init=1,lazy_journal_init=1,nodiscard"
-        unprivileged("mke2fs", "-q", "-t", "ext4", "-m", "0", "-E", features, DISK)
+        os.makedirs(f"{mounts.SCRATCH}/contents/{volume_files.STAGING if setup['files'] else ''}")
+        unprivileged("mke2fs", "-q", "-t", "ext4", "-m", "0", "-E", features, "-d", f"{mounts.SCRATCH}/contents", DISK)
         return
     if _head()[_MAGIC] != b"\x53\xef":
         raise OSError("a container needs a new volume, or one with an ext4 file system and no partition table")

@@ -53,7 +53,7 @@ def mount_of(volume: AttachedVolume, socket: VolumeSource) -> VolumeMount:
         for name, rate in msgspec.structs.asdict(volume.limits).items()
     }
     path = volume.path or f"/mnt/{volume.device}"
-    return VolumeMount(str(socket), path, volume.read_only, CONF.volume_reconnect_delay_s, limits)
+    return VolumeMount(str(socket), path, volume.read_only, CONF.volume_reconnect_delay_s, limits, volume.copies_files)
 
 
 def flush(guest: Guest) -> None:

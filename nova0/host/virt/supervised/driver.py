@@ -239,7 +239,7 @@ class SupervisedDriver(Driver):
             self.stopped(guest)
         status = tail(guest.directory / monitor.STATUS, 16)
         has_failed = status != b"0" and not guest.is_killed
-        if has_failed:
+        if has_failed and not guest.reason:
             guest.reason = f"the guest ended unexpectedly ({self._errors(guest) or 'see its console log'})"
         guest.monitor = 0
         guest.off.set()

@@ -1,0 +1,106 @@
+"""The filter changes only what a container's user namespace cannot represent."""
+
+import gzip
+import io
+import lzma
+import struct
+import subprocess
+import tarfile
+
+import pytest
+
+from nova0.host.virt.lxc.tar_filter import Filter
+
+pytestmark = pytest.mark.quick
+LONG = "d" * 120 + "/ü" + "f" * 130
+
+
+def archive(*members, format=tarfile.PAX_FORMAT):
+    with tarfile.open(fileobj=(buffer := io.BytesIO()), mode="w", format=format) as file:
+        for attributes in members:
+            member, data = tarfile.TarInfo(), attributes.pop("data", b"")
+            for name, value in (attributes | {"size": len(data)}).items():
+                setattr(member, name, value)
+            file.addfile(member, io.BytesIO(data))
+    return buffer.getvalue()
+
+
+@pytest.fixture
+def filtered(tmp_path):
+    def run(data):
+        (tmp_path / "in").write_bytes(data)
+        with open(tmp_path / "in", "rb") as source, open(tmp_path / "out", "wb") as target:
+            (cleaner := Filter()).copy(source, target.write)
+        return tarfile.TarFile(fileobj=io.BytesIO((tmp_path / "out").read_bytes())), cleaner.notes()
+
+    return run
+
+
+@pytest.mark.parametrize("compress", [bytes, gzip.compress, lzma.compress])
+@pytest.mark.parametrize("format", [tarfile.PAX_FORMAT, tarfile.GNU_FORMAT])
+def test_devices_are_skipped_and_large_ids_become_nobody(filtered, format, compress):
+    members = (
+        {"name": "./dev/null", "type": tarfile.CHRTYPE},
+        {"name": f"./{LONG}/random", "type": tarfile.CHRTYPE},
+        {"name": "link", "type": tarfile.LNKTYPE, "linkname": f"./{LONG}/random"},
+        {"name": LONG, "uid": 1234401104, "gid": 7, "mode": 0o6755, "data": b"x" * 513},
+        {"name": "group", "uid": 65535, "gid": 197121, "mode": 0o6750},
+        {"name": "last", "uid": 5, "data": b"kept"},
+    )
+    result, notes = filtered(compress(archive(*members, format=format)))
+    assert [(one.name, one.uid, one.gid, one.mode) for one in result] == [
+        (LONG, 65534, 7, 0o2755),
+        ("group", 65535, 65534, 0o4750),
+        ("last", 5, 0, 0o644),
+    ]
+    assert result.extractfile(LONG).read() == b"x" * 513 and result.extractfile("last").read() == b"kept"
+    assert [note.partition("(")[2][:14] for note in notes] == ['2, such as "/d'] * 2
+
+
+def test_only_the_acl_entries_of_large_ids_are_dropped(filtered):
+    def binary(*ids):
+        entries = [struct.pack("<HHI", 1, 6, 2**32 - 1), *(struct.pack("<HHI", 2, 4, id) for id in ids)]
+        return (struct.pack("<I", 2) + b"".join(entries)).decode(errors="surrogateescape")
+
+    headers = {
+        "SCHILY.acl.access": "user::rw-\nuser:100999:r--\nuser:33:r--\nmask::r--\n",
+        "SCHILY.acl.default": "user::rwx,group:staff:r-x:70000,other::---",
+        "SCHILY.xattr.system.posix_acl_access": binary(33, 100999),
+        "SCHILY.xattr.user.note": "a" * 70,
+    }
+    result, [note] = filtered(archive({"name": "file", "pax_headers": headers}))
+    assert "ACL" in note and result.getmember("file").pax_headers.items() >= {
+        "SCHILY.acl.access": "user::rw-\nuser:33:r--\nmask::r--\n",
+        "SCHILY.acl.default": "user::rwx,other::---",
+        "SCHILY.xattr.system.posix_acl_access": binary(33),
+        "SCHILY.xattr.user.note": "a" * 70,
+    }.items()  # fmt: skip
+
+
+@pytest.mark.parametrize("format", ["gnu", "posix"])
+def test_a_sparse_file_stays_sparse(filtered, tmp_path, format):
+    with open(tmp_path / "lastlog", "wb") as file:
+        for number in range(40):
+            file.seek(number << 28)
+            file.write(b"%d" % number)
+    command = ["tar", "-C", tmp_path, "-cS", f"--format={format}", "--owner=:1234401104", "lastlog", "in"]
+    (tmp_path / "in").write_text("next")
+    result, _ = filtered(subprocess.check_output(command))
+    assert (tmp_path / "out").stat().st_size < 1 << 20 and result.extractfile("in").read() == b"next"
+    (file := result.extractfile("lastlog")).seek(39 << 28)
+    assert file.read() == b"39" and result.getmember("lastlog").uid == 65534
+
+
+@pytest.mark.parametrize(
+    ("damage", "error"),
+    [
+        (lambda data: data[:700], EOFError),
+        (lambda data: b"x" + data[1:], ValueError),
+        (lambda data: gzip.compress(data)[:-8] + bytes(8), gzip.BadGzipFile),
+        (lambda data: archive({"name": "a", "pax_headers": {"comment": "x" * (17 << 20)}}), ValueError),
+    ],
+    ids=["truncated", "header", "checksum", "large header"],
+)
+def test_a_damaged_archive_is_an_error(filtered, damage, error):
+    with pytest.raises(error):
+        filtered(damage(archive({"name": "file", "data": b"x" * 2000})))
