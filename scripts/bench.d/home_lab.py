@@ -1,7 +1,10 @@
-"""Measures snapshots with 1 GiB and 10 GiB of data, and the start of cached OCI images. It needs root and 35 GiB.
+"""Measures the launch and the update of OCI images, and the snapshots of servers. It needs root and 35 GiB.
 
-Each time is that of a whole `nova0` command on a running server. The goals are a ratio of at most 2 between the two
-sizes, and an HTTP response within 1 s of `launch`.
+Each time is that of a whole `nova0` command. These are the goals:
+
+- A cached image of 2 GiB answers HTTP in at most three times the time of one of 20 MiB, which answers within 1 s.
+- An update interrupts HTTP for at most 3 s. The host has not seen the new image, which has 2 GiB.
+- A snapshot or a restore takes at most twice as long with 10 GiB as with 1 GiB.
 """
 
 from __future__ import annotations
@@ -12,6 +15,7 @@ import os
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from statistics import median
 
@@ -26,7 +30,21 @@ from tests.vm.test_operations import RealCloud
 from tests.waiting import wait_until
 
 ROUNDS, SIZES_GB = 5, (1, 10)
-EXTRA_FILES, EXTRA_FILE_BYTES = 4000, 48_000  # An application on a Debian base has about this size.
+IMAGE_MB, FILE_BYTES = {"small": 20, "large": 2048}, 48_000  # The files of a Debian base have about this average size.
+# This program prints the longest time between two responses, once its second argument exists.
+PROBE = """
+import http.client, os, sys, time
+last, longest = time.monotonic(), 0
+while not os.path.exists(sys.argv[2]):
+    try:
+        (client := http.client.HTTPConnection(sys.argv[1], timeout=0.1)).request("GET", "/")
+        assert b"hello" in client.getresponse().read()
+        longest, last = max(longest, time.monotonic() - last), time.monotonic()
+    except (OSError, http.client.HTTPException):
+        pass
+    time.sleep(0.02)
+print(max(longest, time.monotonic() - last))
+"""
 
 
 def timed(lab: MixedLab, *words: str) -> float:
@@ -66,17 +84,32 @@ def first_response(lab: MixedLab, image: str, network: str) -> float:
     return elapsed
 
 
-def measure(lab: MixedLab, registry: str, with_snapshots: bool) -> list[str]:
+def outage(lab: MixedLab, registry: str, network: str, done: Path) -> float:
+    """Return the longest interruption of HTTP while the small image is updated to the large one."""
+    address = lab.launch(f"{registry}/small", "web", "--disk", "8G", "--memory", "512M")
+    with ThreadPoolExecutor() as pool:
+        probe = pool.submit(lab.first.within, network, sys.executable, "-c", PROBE, address, str(done), timeout_s=1800)
+        try:
+            lab.nova0("lab1", "update", "web", f"{registry}/large", "--watch", "3", timeout_s=1500)
+        finally:
+            done.touch()
+    lab.do("rm", "web")
+    return float(probe.result())
+
+
+def measure(lab: MixedLab, registry: str, work: Path, with_snapshots: bool) -> list[str]:
     lines, network = [], json.loads(lab.do("network", "show", "private", "--json"))["id"]
     with lab.first.inside():
         cloud = RealCloud(lab)
         for group in cloud.request("GET", "/network/v2.0/security-groups").json()["security_groups"]:
             rule = {"security_group_id": group["id"], "direction": "ingress", "protocol": "tcp"}
             cloud.request("POST", "/network/v2.0/security-group-rules", {"security_group_rule": rule})
-    for name in ("small", "large"):
-        lab.nova0("lab1", "launch", f"{registry}/{name}", name, "--registry-user", oci.USER, said=oci.PASSWORD)
-        seconds = median(first_response(lab, f"{registry}/{name}", network) for _ in range(ROUNDS))
-        lines.append(f"The {name} OCI image answers HTTP {seconds:.2f} s after `launch`.")
+    run(*lab.enter(lab.first), "skopeo", "login", "--tls-verify=false", "--authfile", lab.options["REGISTRY_AUTH_FILE"],
+        "-u", oci.USER, "-p", oci.PASSWORD, registry.removeprefix("docker://"))  # fmt: skip
+    lines.append(f"An update interrupts HTTP for {outage(lab, registry, network, work / 'done'):.2f} s.")
+    rounds = [[first_response(lab, f"{registry}/{name}", network) for name in IMAGE_MB] for _ in range(ROUNDS)]
+    small, large = map(median, zip(*rounds, strict=True))
+    lines.append(f"launch to HTTP: {small:.2f} s with 20 MiB, {large:.2f} s with 2 GiB (ratio {large / small:.1f}).")
     for kind, image in (("virtual machine", "tiny"), ("container", f"{registry}/small")) if with_snapshots else ():
         results = [snapshots(lab, image, size) for size in SIZES_GB]
         for verb, small, large in zip(("snapshot", "restore"), *results, strict=True):
@@ -91,17 +124,20 @@ def main() -> None:
     parser.add_argument("--only-oci", action="store_true", help="omit the snapshots")
     args, switch = parser.parse_args(), Switch(f"n0b{os.getpid()}")
     with tempfile.TemporaryDirectory() as scratch:
-        (extra := (work := Path(scratch)) / "extra").mkdir()
-        for number in range(EXTRA_FILES):
-            (extra / str(number)).write_bytes(os.urandom(EXTRA_FILE_BYTES))
-        images = {"small": oci.build(work / "small"), "large": oci.build(work / "large", extra)}
+        images, work = {}, Path(scratch)
+        for name, size_mb in IMAGE_MB.items():
+            (extra := work / f"{name}-files").mkdir()
+            for number in range((size_mb << 20) // FILE_BYTES):
+                (extra / str(number)).write_bytes(os.urandom(FILE_BYTES))
+            images[name] = oci.build(work / name, extra)
         run(sys.executable, "-m", "nova0.cli.main", "image", "build", "tiny", "--output", scratch, timeout_s=600)
         lab = MixedLab(switch, None, work, hosts=1, drivers="libvirt,lxc")
         lab.options["SSL_CERT_FILE"] = str(oci.certificate(work, lab.first.address))
+        lab.options["REGISTRY_AUTH_FILE"] = str(work / "auth.json")
         try:
             with oci.registry(work, endpoint := f"{lab.first.address}:5443", lab.first.namespace, images):
                 lab.start()
-                lines = measure(lab, f"docker://{endpoint}", not args.only_oci)
+                lines = measure(lab, f"docker://{endpoint}", work, not args.only_oci)
         finally:
             lab.end()
             switch.close()

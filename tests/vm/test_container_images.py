@@ -187,7 +187,7 @@ def test_an_image_that_is_too_large_or_damaged_is_refused_with_the_cause(host, t
         disks.unpack(cut, tmp_path / "disk.img", 1, overlay.IMAGE_OWNER)
     monkeypatch.setattr(disks, "GIB", DATA_BYTES)
     for kind in host.archives:
-        with pytest.raises(NoSpace, match="does not fit into 1 GiB.*--disk"):
+        with pytest.raises(NoSpace, match=r"does not fit into 1 GiB.*--disk"):
             host.start(1, kind)
 
 

@@ -10,6 +10,7 @@ import random
 import secrets
 import time
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -40,6 +41,7 @@ LOGIN_PROMPT = "login:"
 FAKE_DISTRO = "nova0-fake"
 DISTRIBUTION_BYTES = 32 << 20  # A larger image is assumed to be a distribution, which needs memory and free disk space.
 DISTRIBUTION_MB = 512
+APPLICATION_MB = 2048  # An OCI image that is too large for the usual flavor gets this much memory.
 INSTALLER_MB, INSTALLER_GB = 2048, 10  # an ISO does not say what it needs; this does for the usual ones
 _FIRST = ("bold", "brave", "bright", "calm", "clever", "cosy", "eager", "fair", "fancy", "fond", "gentle", "glad",
           "happy", "jolly", "keen", "kind", "lively", "lucky", "merry", "mild", "neat", "nimble", "proud", "quick",
@@ -299,6 +301,12 @@ def choose_flavor(flavors: list[dict[str, Any]], image: dict[str, Any], wanted: 
     if image.get("disk_format") == "iso":
         roomy = [flavor for flavor in fitting if flavor["ram"] >= INSTALLER_MB and flavor["disk"] >= INSTALLER_GB]
         fitting = roomy or [flavor for flavor in fitting if flavor["disk"]]
+    elif image.get("container_format") == oci.ARCHIVE and oci.is_oci(image) and (needed_gb := image.get("min_disk")):
+        with suppress(Failure):
+            if not 0 < (usual := choose_flavor(flavors, image | {"min_disk": 0}, None))["disk"] < needed_gb:
+                return usual
+        fitting = [one for one in fitting if one["disk"] >= 2 * needed_gb] or fitting
+        fitting = [one for one in fitting if one["ram"] >= APPLICATION_MB] or fitting
     elif (image.get("size") or 0) >= DISTRIBUTION_BYTES:
         min_disk = image.get("min_disk") or 0
         fitting = [one for one in fitting if one["ram"] >= DISTRIBUTION_MB and one["disk"] > min_disk] or fitting

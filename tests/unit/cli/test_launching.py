@@ -152,3 +152,16 @@ def test_a_container_does_not_default_to_a_flavor_with_more_disks(disk):
     flavors, image = [plain, plain | {"name": "disks", "ram": 64} | disk], {"name": "tiny"}
     assert launching.choose_flavor(flavors, image, None)["name"] == "disks"
     assert launching.choose_flavor(flavors, image | {"hw_vm_mode": "exe"}, None)["name"] == "plain"
+
+
+def test_only_an_oci_image_that_does_not_fit_the_usual_flavor_gets_a_larger_one():
+    def chosen(size_mb, min_disk, count=5):
+        image = {"name": "app", "container_format": "docker", "img_oci_config": "{}", "hw_vm_mode": "exe"}
+        return launching.choose_flavor(flavors[:count], image | {"size": size_mb << 20, "min_disk": min_disk}, None)[
+            "id"
+        ]
+
+    sizes = {"nano": (64, 1), "tiny": (512, 1), "tight": (512, 2), "small": (2048, 20), "large": (8192, 80)}
+    flavors = [{"id": name, "name": name, "vcpus": 1, "ram": ram, "disk": disk} for name, (ram, disk) in sizes.items()]
+    assert [chosen(5, 1), chosen(300, 1), chosen(5, 0), chosen(300, 0)] == ["nano", "tiny", "nano", "tiny"]
+    assert [chosen(5, 2), chosen(600, 2), chosen(9000, 19), chosen(600, 2, 3)] == ["small", "small", "large", "tight"]

@@ -105,7 +105,7 @@ def mount_command(disk: Path, owner: int, mode: str) -> str:
     if (image := image_of(disk)) is None:
         return ""
     if not image.exists():
-        raise DriverError(f"{image} is missing, which has the unchanged files of the disk: restore or rebuild the server")
+        raise DriverError(f"{image} is missing, and the disk needs its files: restore or rebuild the server")
     return shlex.join([*programs.python_module(overlay.__name__), str(disk), str(image), str(owner), mode])
 
 
@@ -129,7 +129,9 @@ def repack(source: Path, disk: Path, size_gb: int, owner: int) -> None:
 
 def read(disk: Path, owner: int, path: str) -> str:
     """Return the beginning of a text file, or nothing if it does not exist."""
-    return _confined(mount_command(disk, owner, "read") or _mount(disk), owner, os.devnull, "/dev/stdout", "--read", path)
+    return _confined(
+        mount_command(disk, owner, "read") or _mount(disk), owner, os.devnull, "/dev/stdout", "--read", path
+    )
 
 
 def clone(disk: Path, target: Path) -> None:

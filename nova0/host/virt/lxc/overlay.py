@@ -48,7 +48,7 @@ def _mount(disk: str, image: str, first_id: int, mode: str, target: str) -> None
 
 
 def _initialize(own: str, root: os.stat_result, reserved_bytes: int) -> None:
-    """Prepare a new disk. The image's size is reserved, so that the merged files always fit into a disk of this size."""
+    """Prepare a new disk. The image's size is reserved, so that the merged files fit into a disk of this size."""
     os.mkdir(f"{own}/work", 0o700)
     os.mkdir(changes := f"{own}/changes")
     os.chown(changes, root.st_uid, root.st_gid)

@@ -53,7 +53,7 @@ class Filter:
         if magic.startswith(b"\x1f\x8b"):
             source = cast(IO[bytes], gzip.GzipFile(fileobj=source, mode="rb"))
         elif magic == b"\xfd7zXZ\0":
-            source = cast(IO[bytes], lzma.LZMAFile(source))
+            source = cast(IO[bytes], lzma.LZMAFile(source))  # noqa: SIM115
         records: Records = []
         long_names, shared, pending_bytes = b"", dict[bytes, bytes](), 0
         while any(header := bytearray(source.read(BLOCK))):
