@@ -50,6 +50,16 @@ def test_members_choose_lan_addresses_only_where_an_administrator_allows_it(clou
     assert choose("192.168.1.241").status_code == 403
 
 
+def test_a_free_port_with_a_compute_owner_is_not_a_lan_address_in_use(cloud):
+    body = {"lan": {"first": "192.168.1.200", "last": "192.168.1.249", "cidr": "192.168.1.0/24"}}
+    port = {
+        "network_id": ok(cloud.admin.post("/nova0/v1/lan", body))["lan"]["network_id"],
+        "device_owner": "compute:nova",
+    }
+    ok(cloud.admin.post(f"{V2}/ports", {"port": port}), 201)
+    assert "nova0 expose" not in cloud.admin.delete("/nova0/v1/lan").text
+
+
 def test_a_second_gateway_address_is_refused_with_the_limit(cloud):
     router = make_router(cloud.admin, make_external(cloud.admin, "198.51.100.0/24"))
     gateway = router["external_gateway_info"]

@@ -6,6 +6,7 @@ import argparse
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from nova0.cli import credential_files
@@ -67,7 +68,9 @@ def port_fields(cloud: Cloud, args: argparse.Namespace) -> Iterator[dict[str, An
         yield fields
         return
     paths = list(filter(None, (args.cert, args.key)))
-    secret = key_manager.store(cloud, "balancer-upload", "\n".join(map(credential_files.pem, paths)).encode())
+    pem = "\n".join(map(credential_files.pem, paths)).encode()
+    expiration = datetime.now(UTC) + timedelta(days=1)  # An interrupted command cannot delete the secret.
+    secret = key_manager.store(cloud, "balancer-upload", pem, f"{expiration:%Y-%m-%dT%H:%M:%SZ}")
     try:
         yield fields | {"certificate_ref": secret["secret_ref"]}
     except Failure as failure:

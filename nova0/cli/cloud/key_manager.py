@@ -27,14 +27,14 @@ def find(cloud: Cloud, name: str) -> Secret:
     return next((one for one in secrets if one["secret_ref"] == name), None) or servers.chosen(secrets, name, "secret")
 
 
-def store(cloud: Cloud, name: str, data: bytes) -> Secret:
+def store(cloud: Cloud, name: str, data: bytes, expiration: str | None = None) -> Secret:
     """Create a secret, and return its `id`, `name` and `secret_ref`."""
     body = {
         "name": name,
         "payload": base64.b64encode(data).decode(),
         "payload_content_type": "application/octet-stream",
         "payload_content_encoding": "base64",
-    }
+    } | ({"expiration": expiration} if expiration else {})
     return _with_id(cloud.post(SERVICE, "/secrets", body)) | {"name": name}
 
 

@@ -30,7 +30,7 @@ from nova0.controller.db.identity_tables import (
     UserRow,
 )
 from nova0.controller.db.image_tables import ImageMemberRow, ImageRow
-from nova0.controller.db.network_tables import RbacPolicyRow
+from nova0.controller.db.network_tables import NetworkRow, RbacPolicyRow
 from nova0.controller.db.operation_tables import FactRow
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.transfer.comparison import Comparison
@@ -162,6 +162,10 @@ class _Comparison(Comparison):
             if pending is None:  # The row stays, because deleting the transfer also resets the status of its volume.
                 VolumeTransferRow.change({"id": transfer.id}, key_hash="")
                 yield f"the key of volume transfer {transfer.id} is revoked"
+        for network, current in self.pairs(NetworkRow, "id"):
+            if network.members_choose_addresses and not (current and current.members_choose_addresses):
+                NetworkRow.change({"id": network.id}, members_choose_addresses=False)
+                yield f"members cannot choose addresses of network {network.name}"
 
     def tokens(self) -> Iterator[str]:
         revoked = [row for row in self.later(RevokedTokenRow) if not RevokedTokenRow.one("audit_id", row.audit_id)]

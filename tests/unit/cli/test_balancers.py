@@ -113,6 +113,9 @@ def test_ports_and_certificates_are_changed_together_or_not_at_all(nova0, demo, 
     assert nova0(f"balancer set web --cert {both} --json")["listeners"] == created["listeners"]
     assert "53/udp, 443/tcp to 1 server" in nova0("balancer set web --remove-port 443 --port 443:8443 --port 53/udp")
     assert open_ports() == [53, 8443] and nova0("secret list --json") == []
+    args = argparse.Namespace(cert=str(both), key=None, port=None, check_path=None)
+    with balancers.port_fields(demo, args):  # An interrupted command would leave this copy of the key.
+        assert [bool(one["expiration"]) for one in nova0("secret list --json")] == [True]
     member = balancers.listed(demo)[0]["members"][0]
     demo.delete("load-balancer", f"/pools/{member['pool_id']}/members/{member['id']}")
     assert "different members" in nova0("balancer set web --port 81", code=1)

@@ -20,7 +20,7 @@ from nova0.controller.db.compute_tables import UNREADABLE, InstanceRow, spec_col
 from nova0.controller.db.identity_tables import CredentialRow, MembershipRow, ProjectRow, TrustRow, UserRow
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.migrations import runner
-from nova0.controller.db.network_tables import RbacPolicyRow
+from nova0.controller.db.network_tables import NetworkRow, RbacPolicyRow
 from nova0.controller.dns.tables import TsigKeyRow, ZoneShareRow
 from nova0.controller.federation import accounts
 from nova0.controller.federation.tables import AccountRow, GroupClassRow, MappingRow, ProviderRow
@@ -83,6 +83,18 @@ def carry_over(backup, replaced):
 def test_nothing_is_revoked_if_nothing_has_changed(files):
     done = carry_over(*files)
     assert (done.revoked, done.warnings) == ([], [])
+
+
+@pytest.mark.parametrize(("before", "after"), [(True, False), (False, True), (True, True)])
+def test_members_choose_lan_addresses_only_if_both_databases_allow_it(files, before, after):
+    for file, is_allowed in zip(files, (before, after), strict=True):
+        with opened(file):
+            NetworkRow.create(
+                id="n", name="lan", project_id="p", vni=1, gateway_mac="m", members_choose_addresses=is_allowed
+            )
+    assert len(carry_over(*files).revoked) == (before and not after)
+    with opened(files[0]):
+        assert NetworkRow.known("id", "n").members_choose_addresses == (before and after)
 
 
 def test_each_withdrawal_is_carried_over(files):

@@ -85,7 +85,8 @@ def remove(caller: Caller) -> None:
 
     def transaction() -> list[str]:
         network, affected = required(caller.project_id).network, []
-        attached = PortRow.where("network_id = ? AND substr(device_owner, 1, 8) = 'compute:'", network.id)
+        of_server = "substr(device_owner, 1, 8) = 'compute:' AND device_id != ''"
+        attached = PortRow.where(f"network_id = ? AND {of_server}", network.id)
         if count := len(attached) + len(FloatingIpRow.where("network_id = ? AND router_id IS NOT NULL", network.id)):
             raise Conflict(f"LAN addresses are still in use ({count}). Run `nova0 expose SERVER --lan --rm` first.")
         for router in RouterRow.where("external_network_id = ? AND (name = ? OR auto_allocated)", network.id, lan.NAME):

@@ -93,7 +93,8 @@ function setUpHttps(balancer) {
     async run({ certificate, key, port, member_port }) {
       const payload = `${await readPem("certificate", certificate)}\n${await readPem("key", key)}`;
       const ports = existing ? undefined : [{ protocol: HTTPS, port: Number(port), member_port: Number(member_port) }];
-      const { secret_ref } = await keyManager.post("/secrets", { name: "balancer-upload", payload, payload_content_type: "text/plain" });
+      const expiration = new Date(Date.now() + 86400e3).toISOString(); // A closed tab cannot delete the secret.
+      const { secret_ref } = await keyManager.post("/secrets", { name: "balancer-upload", expiration, payload, payload_content_type: "text/plain" });
       try {
         await api.put(`/overviews/${balancer.id}/ports`, { overview: { ports, certificate_ref: secret_ref } });
       } catch (error) {
