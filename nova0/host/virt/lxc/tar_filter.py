@@ -126,7 +126,7 @@ def _without_foreign_ids(key: bytes, value: bytes) -> bytes | None:
     """Return the value of an extended header record without the IDs above MAX_ID, or None to omit the record."""
     if key.startswith(b"SCHILY.acl."):
         entries = re.findall(rb"[^,\n]+[,\n]*", value)
-        ids = (re.findall(rb":(\d{1,20})(?=[:,\s]|$)", one) for one in entries)
+        ids = (re.findall(rb":(\d{1,20})(?=[:,\s]|\Z)", one) for one in entries)
         return b"".join(one for one, found in zip(entries, ids, strict=True) if all(int(id) <= MAX_ID for id in found))
     if key.startswith(b"SCHILY.xattr.system.posix_acl_"):  # The tags 2 and 8 mark the entries that have an ID.
         kept = [one for one in struct.iter_unpack("<HHI", value[4:]) if one[0] not in (2, 8) or one[2] <= MAX_ID]
