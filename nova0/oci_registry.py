@@ -3,25 +3,29 @@
 from __future__ import annotations
 
 import base64
+import hashlib
 import json
+import os
 import re
 import shutil
 import subprocess
 import tarfile
 import tempfile
+import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from nova0 import oci_layout
+from nova0.objects import oci
 from nova0.objects.fields import one_line
 from nova0.system import atomic_file
 from nova0.system.packages import install_hint
 
 SCHEME = "docker://"
-SOURCE_PROPERTY = "img_oci_source"
 POLL_INTERVAL_S = 0.1
+DIGEST_TIMEOUT_S = 40.0
 
 
 class PullFailed(Exception):
@@ -62,7 +66,24 @@ class Pull:
         if shutil.which("skopeo") is None:
             raise PullFailed(f"OCI images need skopeo: {install_hint('skopeo')}")
         self._reference, self._architecture, self._directory = reference, architecture, directory
-        self._platform = oci_layout.platform_of(architecture)
+        self._skopeo = ["skopeo", "--override-os=linux", f"--override-arch={oci_layout.platform_of(architecture)}"]
+        self._digest = ""
+
+    def digest(self, credentials: str | None, prefix: Sequence[str] = (), **options: Any) -> str:
+        """Return the digest of the image's configuration, which Docker calls the image ID, without fetching a layer.
+
+        The arguments are those of `download`.
+        """
+        deadline = time.monotonic() + DIGEST_TIMEOUT_S
+
+        def watch(size: int) -> None:
+            if time.monotonic() > deadline:
+                raise PullFailed(f"the registry did not answer within {DIGEST_TIMEOUT_S:g} s")
+
+        arguments = ["--raw", "--config", *["--no-creds"] * (credentials == ""), self._reference.url]
+        if not (config := self._run([*prefix, *self._skopeo, "inspect", *arguments], credentials, watch, **options)):
+            raise PullFailed(f"{self._reference.name} has the obsolete manifest format 1, or is not a container image")
+        return f"sha256:{hashlib.sha256(config).hexdigest()}"
 
     def download(
         self, credentials: str | None, watch: Callable[[int], None], prefix: Sequence[str] = (), **options: Any
@@ -71,16 +92,28 @@ class Pull:
 
         `credentials` is USER:PASSWORD, or empty for none. With None, skopeo uses the logins of the current user.
         """
-        command = [*prefix, "skopeo", "--override-os=linux", f"--override-arch={self._platform}", "copy", "--quiet"]
-        if credentials is not None:
-            logins = {self._reference.registry: {"auth": base64.b64encode(credentials.encode()).decode()}}
-            atomic_file.write(self._directory / "auth.json", json.dumps({"auths": logins}), sync=False)
-            command.append("--authfile=auth.json" if credentials else "--src-no-creds")
+        # The copy converts Docker's configuration, which changes its digest. If the tag moves between the two
+        # requests, the recorded digest is the older one, so the next update merely pulls the image again.
+        self._digest = self.digest(credentials, prefix, **options)
+        arguments = ["--quiet", *["--src-no-creds"] * (credentials == ""), "--remove-signatures"]
         # umoci before version 0.5 cannot read layers that are compressed with zstd.
-        command += ["--remove-signatures", "--dest-compress-format=gzip", self._reference.url, "oci:image:latest"]
-        with tempfile.TemporaryFile(dir=self._directory) as errors:
+        arguments += ["--dest-compress-format=gzip", self._reference.url, "oci:image:latest"]
+        self._run([*prefix, *self._skopeo, "copy", *arguments], credentials, watch, **options)
+
+    def _run(self, command: list[str], credentials: str | None, watch: Callable[[int], None], **options: Any) -> bytes:
+        """Return the command's output. skopeo limits a configuration to 4 MiB."""
+        with (
+            tempfile.TemporaryFile(dir=self._directory) as output,
+            tempfile.TemporaryFile(dir=self._directory) as log,
+            tempfile.TemporaryFile(dir=self._directory) as login,  # It has no name, so a crash leaves no password.
+        ):
+            if credentials:
+                logins = {self._reference.registry: {"auth": base64.b64encode(credentials.encode()).decode()}}
+                os.pwrite(login.fileno(), json.dumps({"auths": logins}).encode(), 0)
+                command = [*command, f"--authfile=/dev/fd/{login.fileno()}"]
+                options["pass_fds"] = [*options.get("pass_fds", ()), login.fileno()]
             with subprocess.Popen(
-                command, cwd=self._directory, stdin=subprocess.DEVNULL, stdout=errors, stderr=errors, **options
+                command, cwd=self._directory, stdin=subprocess.DEVNULL, stdout=output, stderr=log, **options
             ) as process:
                 try:
                     while process.returncode is None:
@@ -91,9 +124,11 @@ class Pull:
                 finally:
                     process.kill()
             if process.returncode:
-                errors.seek(0)
-                why = errors.read(65536).decode(errors="replace").rpartition("msg=")[2].replace('\\"', "").strip('"\n')
+                log.seek(0)
+                why = log.read(65536).decode(errors="replace").rpartition("msg=")[2].replace('\\"', "").strip('"\n')
                 raise PullFailed(one_line(why)[:400])
+            output.seek(0)
+            return output.read()
 
     def properties(self) -> dict[str, str]:
         """Return the image properties that describe the downloaded image."""
@@ -101,7 +136,7 @@ class Pull:
             found = oci_layout.properties(self._directory / "image", self._reference.name, self._architecture)
         except oci_layout.InvalidImage as error:
             raise PullFailed(str(error)) from None
-        return found | {SOURCE_PROPERTY: self._reference.url}
+        return found | {oci.SOURCE_PROPERTY: self._reference.url, oci.DIGEST_PROPERTY: self._digest}
 
     def archive(self) -> Path:
         """Pack the image as an OCI archive. This blocks."""

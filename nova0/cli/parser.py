@@ -24,6 +24,7 @@ Basic commands:
   shell, exec, cp       Log in to a server, run a program, or copy files
   start, stop, restart  Change a server's power state
   rename, copy, rm      Rename, copy or delete a server
+  set, update           Change the settings of an OCI container, or update its image
   expose                Make a server reachable from other machines
   ui                    Show the address of the web UI
   doctor                Find problems and show how to fix them
@@ -38,8 +39,8 @@ GROUPS = {  # `nova0 help` shows the commands in this order.
     "Basic commands": "up launch ps list show shell exec cp ssh ui page expose log start stop restart rm help",
     "Resources": " ".join(grammar.NOUNS),
     "Consoles": "console vnc screenshot",
-    "Server management": "rename copy resize rebuild rescue unrescue cdrom shelve unshelve expire start-order "
-    "import export",
+    "Server management": "rename copy set update resize rebuild rescue unrescue cdrom shelve unshelve expire "
+    "start-order import export",
     "Migration and evacuation": "migrate rebalance drain undrain fence evacuate-host",
     "Cluster management": "hosts token join client login logout agents doctor down leave destroy enable evict guests "
     "store restore status upgrade-check",
@@ -97,11 +98,13 @@ KEPT_ABBREVIATIONS = {
     "nova0 launch": {
         "--config-file": "--c",
         "--debug": "--d",
+        "--env": "--en",
         "--expires": "--e",
         "--instant": "--i",
         "--spare": "--s",
         "--wait-ready": "--w",
     },
+    "nova0 profile create": {"--env": "--en"},
     "nova0 resize": {"--debug": "--d"},
     "nova0 restore": {"--debug": "--d", "--keep-store": "--k", "--revive-access": "--r"},
     "nova0 sso add": {"--audience": "--a", "--debug": "--d"},

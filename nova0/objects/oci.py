@@ -6,6 +6,8 @@ The image's settings are JSON in one of its properties, and the server's setting
 from __future__ import annotations
 
 import base64
+import posixpath
+from collections.abc import Collection
 from typing import Annotated, Literal, NamedTuple
 
 import msgspec
@@ -15,7 +17,10 @@ from nova0.objects.fields import Line, Name, Word
 
 CONFIG_PROPERTY = "img_oci_config"
 DIGEST_PROPERTY = "img_oci_digest"  # This identifies the version of an image, as sha256:HEX.
+SOURCE_PROPERTY = "img_oci_source"  # This is the reference from which the image was pulled.
+EXIT_NOTE = "nova0: the program "  # The host writes a line with this text to the console log whenever the program ends.
 ARCHIVE = "docker"  # An image with this container format is an OCI archive. A snapshot of its server is a plain tar.
+WATCH_S, MAX_WATCH_S = 15, 3600  # After an update, the program must stay up for this time.
 
 _Words = Annotated[list[Annotated[str, Meta(pattern=r"\A[^\x00]*\Z", max_length=32768)]], Meta(max_length=1024)]
 
@@ -51,18 +56,49 @@ def is_oci(image_properties: dict[str, str]) -> bool:
     return CONFIG_PROPERTY in image_properties
 
 
-def process(image_properties: dict[str, str], user_data: str | None) -> Process:
-    """Combine the settings of an image and of a server, whose user data is in base64. Raise ValueError."""
+def is_same_version(first: dict[str, str], second: dict[str, str]) -> bool:
+    """Return whether the properties of two images have the same digest and the same reference."""
+    keys = DIGEST_PROPERTY, SOURCE_PROPERTY
+    return DIGEST_PROPERTY in first and all(first.get(key) == second.get(key) for key in keys)
+
+
+def short_digest(image_properties: dict[str, str]) -> str:
+    """Return the digest as `docker images` shows it, or "" if the image has none."""
+    return image_properties.get(DIGEST_PROPERTY, "").removeprefix("sha256:")[:12]
+
+
+def image_config(image_properties: dict[str, str]) -> ImageConfig:
+    """Return the settings of an OCI image. Raise ValueError."""
     try:
-        image = msgspec.json.decode(image_properties[CONFIG_PROPERTY], type=ImageConfig)
+        return msgspec.json.decode(image_properties[CONFIG_PROPERTY], type=ImageConfig)
     except (msgspec.DecodeError, RecursionError) as error:
         raise ValueError(f"the image property {CONFIG_PROPERTY} is invalid: {error}") from None
+
+
+def settings_of(user_data: str | None) -> Settings:
+    """Return the settings in a server's user data, which is in base64. Raise ValueError."""
     try:
-        settings = msgspec.json.decode(base64.b64decode(user_data or "").strip() or b"{}", type=Settings)
+        return msgspec.json.decode(base64.b64decode(user_data or "").strip() or b"{}", type=Settings)
     except (msgspec.DecodeError, ValueError) as error:
         raise ValueError(
             f"an OCI container has no cloud-init, so its user data must be JSON with env, command or restart ({error})"
         ) from None
+
+
+def user_data_of(settings: Settings) -> str:
+    return base64.b64encode(msgspec.json.encode(settings)).decode()
+
+
+def unmounted_volumes(image_properties: dict[str, str], mount_points: Collection[str]) -> list[str]:
+    """Return the image's VOLUME paths that are on the root disk, because none of the mounts contains them."""
+    paths = {posixpath.normpath("/" + path.lstrip("/")) for path in image_config(image_properties).volumes or ()}
+    mounts = tuple(f"{posixpath.normpath(path)}/" for path in mount_points if path)
+    return sorted(path for path in paths if not f"{path}/".startswith(mounts))
+
+
+def process(image_properties: dict[str, str], user_data: str | None) -> Process:
+    """Combine the settings of an image and of a server, whose user data is in base64. Raise ValueError."""
+    image, settings = image_config(image_properties), settings_of(user_data)
     if not (command := [*(image.entrypoint or ()), *(settings.command or image.cmd or ())]):
         raise ValueError("the image has no command: give one")
     env = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}

@@ -54,9 +54,10 @@ class TaskState(StrEnum):
     UPDATING_PASSWORD = "updating_password"  # noqa: S105 - a state
     EXTENDING_ROOT_DISK = "extending_root_disk"  # nova0's own
     CHANGING_CDROM = "changing_cdrom"  # nova0's own
-    CREATING_SNAPSHOT = "creating_snapshot"  # Nova lacks this state and the next two.
+    CREATING_SNAPSHOT = "creating_snapshot"  # Nova lacks this state and the next three.
     DELETING_SNAPSHOT = "deleting_snapshot"
     CHANGING_SHARES = "changing_shares"
+    CHANGING_SETTINGS = "changing_settings"
     IMAGE_SNAPSHOT = "image_snapshot"
     IMAGE_BACKUP = "image_backup"
     IMAGE_UPLOADING = "image_uploading"

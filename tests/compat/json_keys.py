@@ -49,7 +49,8 @@ DATA_KEYS = {
     "schedule explain": [".order[].weights", ".cells.order[].weights"],
     "schedule record": ["[].host.metrics"],
     "schedule simulate": [".reasons", ".servers"],
-    "show": [".usage"],  # Whether this and the rows of `top --servers` exist depends on the time of the first sample.
+    # Whether the usage and the rows of `top --servers` exist depends on the time of the first sample.
+    "show": [".usage", ".application.env"],
     "store accept": [".missing"],
     "top": [".servers[]"],
     "watch": [".arguments"],
@@ -152,6 +153,7 @@ def run_everything(cli: Scenario) -> None:
     _directory(cli)
     _dns(cli)
     _shares(cli)
+    _applications(cli)
     _volumes(cli)
     _administration(cli)
     cli.each("standby add lab2\nstandby status\ncontrollers\ntls status\naddon list")
@@ -378,6 +380,22 @@ def _dns(cli: Scenario) -> None:
         dns delete one.example --yes
         dns delete two.example --yes
     """)
+
+
+def _applications(cli: Scenario) -> None:
+    """Update a simulated OCI container between images that were uploaded, because the scenario has no registry."""
+    cloud, config = Cloud.named(state_path=cli.controller.folder / "state"), json.dumps({"Cmd": ["serve"]})
+    for version in range(4):
+        attributes = {"name": f"app{version}", "disk_format": "raw", "container_format": "docker"}
+        image = cloud.post("image", "/images", attributes | {"img_oci_config": config})
+        with open("disk.raw", "rb") as file:
+            cloud.put_bytes(f"/images/{image['id']}/file", file)
+    cli.run("launch app0 app")
+    cli.each("set app --env A=b\nshow app\nps --updates")
+    cli.run("stop app")
+    for version in (1, 2, 3):
+        cli.json(f"update app app{version}")
+    cli.run("rm app")
 
 
 def _shares(cli: Scenario) -> None:

@@ -167,6 +167,9 @@ CASES = {
         fails_at="redefine",
         drawn=False,
     ),
+    "change-settings": Case(
+        "change_settings", partial(Client.change_settings, env={"A": "b"}), fails_at="redefine", drawn=False
+    ),
     "evacuate": Case("evacuate", _evacuate, fails_at="prepare", drawn=False),
 }
 
@@ -175,7 +178,8 @@ def ready_for(cloud: Client, case: Case) -> str:
     """A new server on which that case can begin; "" for a boot."""
     if case.kind == "boot":
         return ""
-    server = cloud.create(imageRef=cloud.iso if case.kind == "change_cdrom" else cloud.image).server
+    image = {"change_cdrom": "iso", "change_settings": "application_image"}.get(case.kind, "image")
+    server = cloud.create(imageRef=getattr(cloud, image)).server
     if "attach-volume" in case.after or case.kind == "attach_volume":
         cloud.new_volume()
     if case.kind == "swap_volume":

@@ -19,6 +19,7 @@ from tests.operations.installer import installer_iso
 from tests.waiting import wait_until
 
 HOST = "OS-EXT-SRV-ATTR:host"
+APPLICATION_SOURCE = "docker://registry.test/app:latest"
 
 
 @dataclass
@@ -110,6 +111,24 @@ class Client:
     def attach_share(self, server: str, name: str) -> Asked:
         body = {"share": {"name": name, "restart": True}}
         return self.ask(server, "changeShares", "POST", "/shares", body, api="/nova0/v1")
+
+    def new_application_image(self, digest: str = "", **config: Any) -> str:
+        """Return the ID of an OCI image for a simulated host, as a pull of registry.test/app would describe it."""
+        properties = {"img_oci_config": json.dumps({"Cmd": ["serve"]} | config), "img_oci_source": APPLICATION_SOURCE}
+        body = {"name": "app", "disk_format": "raw", "container_format": "docker"} | properties
+        body |= {"img_oci_digest": f"sha256:{digest}"} if digest else {}
+        image = self.request("POST", "/image/v2/images", body).json()["id"]
+        headers = {"Content-Type": "application/octet-stream"}
+        answer = self.session.put(f"{self.url}/image/v2/images/{image}/file", bytes(512), headers=headers)
+        assert answer.status_code == 204, answer.text
+        return image
+
+    @cached_property
+    def application_image(self) -> str:
+        return self.new_application_image()
+
+    def change_settings(self, server: str, **settings: Any) -> Asked:
+        return self.ask(server, "changeSettings", "PATCH", "/application", {"application": settings}, api="/nova0/v1")
 
     def new_iso(self, says: str = "a CD", **more: Any) -> str:
         """The id of a new image."""

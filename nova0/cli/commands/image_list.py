@@ -1,5 +1,7 @@
 """List the images available for new servers.
 
+For an OCI image, ORIGIN has the time of its pull in UTC, and its digest. Commands accept the digest as a name.
+
 Example:
     $ nova0 image list
     NAME       STATUS  SIZE    DISK  USER    VISIBILITY  AGE  KIND  ORIGIN
@@ -21,6 +23,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.machine import settings
     from nova0.cli.output import age, show_json, show_table
     from nova0.cli.servers import host_view, image_kinds
+    from nova0.objects import oci
 
     settings.load(args)
     cloud = Cloud.named()
@@ -31,6 +34,9 @@ def run(args: argparse.Namespace) -> int:
         show_json(found)
         return 0
     origins = image_kinds.origins(cloud, found)
+    for image in filter(oci.is_oci, found):  # Each pull of a tag has the same name.
+        digest = f", digest {oci.short_digest(image)}" if oci.short_digest(image) else f", ID {image['id']}"
+        origins.setdefault(image["id"], image["created_at"][:16].replace("T", " ") + digest)
     show_table(
         ["NAME", "STATUS", "SIZE", "DISK", "USER", "VISIBILITY", "AGE", "KIND", "ORIGIN"],
         [

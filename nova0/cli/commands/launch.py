@@ -10,7 +10,8 @@ also creates an SSH key on this machine and uploads it, if necessary.
 the command builds it first, as `nova0 image build --container` does. A host must have the lxc driver.
 
 An IMAGE such as docker://nginx runs that OCI image in a container, and is pulled on first use. With --registry-user,
-the command asks for the password, or reads it from standard input.
+the command asks for the password, or reads it from standard input. `nova0 set` changes the container's settings
+later, and `nova0 update` updates its image.
 
 --cpus, --memory and --disk select a flavor of that size, or create a private one. The defaults are the network
 `private` and the smallest flavor with enough memory and disk for the image. If a suitable flavor exists, an ISO gets
@@ -63,6 +64,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--if-missing", action="store_true", help="do nothing if a server named NAME exists")
     parser.add_argument("--profile", metavar="PROFILE", help="take the options that are not given from this profile")
     configure_server(parser)
+    configure_env_file(parser)
     parser.add_argument(
         "--volume",
         dest="attached_volumes",
@@ -82,6 +84,16 @@ def configure(parser: argparse.ArgumentParser) -> None:
     waiting.add_argument("--no-wait", action="store_true", help="return as soon as the API accepts the request")
     parser.add_argument(
         "--timeout", type=number.real(0), default=300, metavar="S", help="timeout in seconds (default: 300)"
+    )
+
+
+def configure_env_file(parser: argparse.ArgumentParser) -> None:
+    """Add --env-file. A profile stores the file's variables, because it must never make a client read a local file."""
+    parser.add_argument(
+        "--env-file",
+        action="append",
+        metavar="FILE",
+        help="read the variables of an OCI container from a file, as Docker Compose does; repeatable",
     )
 
 
@@ -134,13 +146,23 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
     from nova0.cli.output import Progress, show_json
-    from nova0.cli.servers import host_dependencies, host_view, instant, launching, profiles, provisioning, servers
+    from nova0.cli.servers import (
+        application_settings,
+        host_dependencies,
+        host_view,
+        instant,
+        launching,
+        profiles,
+        provisioning,
+        servers,
+    )
     from nova0.deprecation import wants_release_0_1
     from nova0.objects import oci
 
     if args.if_missing and not args.name:
         raise Failure("--if-missing needs a NAME: use `nova0 launch IMAGE NAME --if-missing`", code=2)
     args.wait = args.wait and not wants_release_0_1()  # In that release, --wait abbreviated --wait-ready.
+    application_settings.read_env_files(args)
     cloud = Cloud.of(args)
     if args.profile is not None:
         profiles.apply(cloud, args, configure_server)
@@ -183,6 +205,8 @@ def run(args: argparse.Namespace) -> int:
             print(f"warning: {failure}: see `nova0 log {servers.typed(args.name)}`", file=sys.stderr)
     if server.get("os-extended-volumes:volumes_attached"):
         host_dependencies.warn(cloud, server["id"], is_moving=args.no_wait)
+    if oci.is_oci(image):
+        application_settings.warn_of_unmounted_volumes(cloud, server_id, args.name)
     addresses = servers.addresses(server)
     lan_address = networks.lan_address(server, networks.required_lan(cloud)) if args.lan else None
     if args.json:

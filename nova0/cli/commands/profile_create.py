@@ -1,7 +1,7 @@
 """Store options of `nova0 launch` under a name.
 
-Everyone in the project can read the profile, including its copy of the user data. The names of flavors, networks and
-keys are looked up at each launch.
+Everyone in the project can read the profile, including its copies of the user data and of the variables from
+--env-file. The names of flavors, networks and keys are looked up at each launch.
 
 Example:
     $ nova0 profile create small --memory 1G --lan --user-data setup.yaml
@@ -18,6 +18,7 @@ JSON = True
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NAME", help="name of the new profile")
     launch.configure_server(parser)
+    launch.configure_env_file(parser)
     for action in parser._actions:
         action.type = None  # The values are stored as text, and `profiles.collect` checks them.
 
@@ -25,8 +26,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.output import say, show_json
-    from nova0.cli.servers import profiles, servers
+    from nova0.cli.servers import application_settings, profiles, servers
 
+    application_settings.read_env_files(args)
     wanted = {"name": args.name, "options": profiles.collect(args, launch.configure_server)}
     profile = Cloud.of(args).post("nova0", "/profiles", {"profile": wanted})["profile"]
     if args.json:

@@ -1,4 +1,4 @@
-"""Show the options that a profile stores. With --json, the output includes the user data in base64.
+"""Show the options that a profile stores. With --json, the output includes secret values and the user data in base64.
 
 Example:
     $ nova0 profile show small

@@ -26,7 +26,9 @@ MOST_ASKED = 50  # servers whose reason is asked for, each by a request
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--all", action="store_true", help="list the servers of all projects (admin only)")
-    parser.add_argument("--local", action="store_true", help="list this machine's guests without contacting the API")
+    source = parser.add_mutually_exclusive_group()
+    source.add_argument("--local", action="store_true", help="list this machine's guests without contacting the API")
+    source.add_argument("--updates", action="store_true", help="check the registry of each OCI container for an update")
 
 
 def run(args: argparse.Namespace) -> int:
@@ -60,6 +62,11 @@ def _servers(args: argparse.Namespace) -> int:
     hosts = host_view.with_incompatible(hosts, troubles)
     zones = {server["id"]: server.get("OS-EXT-AZ:availability_zone") for server in found}
     sites = cells.sites(cloud) if any(zones[id] and not one.host for id, one in hosts.items()) else {}
+    updates = {}
+    if args.updates:
+        from nova0.cli.servers import applications
+
+        updates = applications.update_states(host_view.with_host_names(cloud) if args.all else cloud, found)
     rows = [
         {
             "name": server["name"],
@@ -76,6 +83,8 @@ def _servers(args: argparse.Namespace) -> int:
             "expires_at": times.of(server.get("metadata") or {}),
             "fault": (server.get("fault") or {}).get("message"),
             "reason": None,
+            "update": updates[server["id"]][0] if server["id"] in updates else None,
+            "update_error": (updates[server["id"]][1] or None) if server["id"] in updates else None,
         }
         for server in found
     ]
@@ -94,8 +103,9 @@ def _servers(args: argparse.Namespace) -> int:
     if args.json:
         show_json(rows)
         return 0
+    titles = ["NAME", "STATUS", *(["CELL"] if sites else []), "HOST", "HOST STATE", "ADDRESS", "AGE"]
     show_table(
-        ["NAME", "STATUS", *(["CELL"] if sites else []), "HOST", "HOST STATE", "ADDRESS", "AGE"],
+        titles + ["UPDATE"] * args.updates,
         [
             [
                 row["name"],
@@ -105,6 +115,7 @@ def _servers(args: argparse.Namespace) -> int:
                 row["host_state"] or "-",
                 " ".join(row["addresses"]) or "-",
                 age(row["age_s"]),
+                *[row["update"] or "-"] * args.updates,
             ]
             for row in rows
         ],
@@ -114,6 +125,8 @@ def _servers(args: argparse.Namespace) -> int:
     for row in rows:
         if row["reason"]:
             say(f"{row['name']}: {row['reason']}")
+        if row["update_error"]:
+            say(f"{row['name']}: {row['update_error']}")
         if row["expires_at"]:
             say(f"{row['name']}: expires at {row['expires_at']}; `nova0 expire` changes that")
     for name in sorted({row["cell"] for row in rows if row["cell_state"] == "down"}):

@@ -1,5 +1,7 @@
 """Rebuild a server's disk from an image. The server keeps its name and addresses.
 
+To get the newest image of an OCI container, use `nova0 update`.
+
 Example:
     $ nova0 rebuild web1 debian/12
     All data on the disk of web1 will be lost. Rebuild it? [y/N] y
@@ -24,7 +26,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.operations import following
     from nova0.cli.output import Progress
-    from nova0.cli.servers import applications, servers
+    from nova0.cli.servers import application_settings, applications, servers
     from nova0.deprecation import warn_user
 
     cloud = Cloud.of(args)
@@ -38,6 +40,11 @@ def run(args: argparse.Namespace) -> int:
         names = {one["id"]: one["name"] for one in cloud.pages("compute", "/servers", "servers")}
         owner = f"the server {names[origin]}" if origin in names else f"another server ({origin})"
         warn_user(terminal.cell(f"{args.image} is a snapshot of {owner}, not of {server['name']}"))
+    if (application := application_settings.of_server(cloud, server["id"])) and application["unmounted_volumes"]:
+        paths = ", ".join(application["unmounted_volumes"])
+        warn_user(terminal.cell(f"a rebuild erases the data in {paths}, where {server['name']} has no volume or share"))
+    if (args.image or "").startswith("docker://") and image["id"] == (server["image"] or {}).get("id"):
+        warn_user(terminal.cell(f"{server['name']} already has this image: `nova0 update` pulls a newer one"))
     asking.confirm(f"All data on the disk of {server['name']} will be lost. Rebuild it?", args.yes)
     following.run(cloud, args, server, "rebuild", {"imageRef": image["id"]})
     return following.tell(cloud, args, server, "is rebuilt")

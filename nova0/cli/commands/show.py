@@ -1,6 +1,7 @@
 """Show a server's status, size, usage, addresses, volumes and exposed ports.
 
-The host is shown to administrators and on the controller's machine.
+The host is shown to administrators and on the controller's machine. For an OCI container, the command also shows the
+variables, the command and the restart policy. Values that look secret are hidden unless --secrets is given.
 
 Example:
     $ nova0 show web
@@ -20,6 +21,7 @@ JSON = True
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("server", metavar="SERVER", help="server name or ID")
+    parser.add_argument("--secrets", action="store_true", help="show the hidden values of an OCI container")
 
 
 def run(args: argparse.Namespace) -> int:
@@ -28,7 +30,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.servers import details, servers
 
     cloud = Cloud.of(args)
-    shown = details.collect(cloud, servers.find(cloud, args.server)["id"])
+    shown = details.collect(cloud, servers.find(cloud, args.server)["id"], with_secrets=args.secrets)
     if args.json:
         show_json(shown)
         return 0
@@ -37,9 +39,10 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _lines(server: dict[str, Any]) -> Iterator[tuple[str, str | None]]:
-    from nova0.cli.servers import host_dependencies, resource_usage, servers, shares, sizes
+    from nova0.cli.servers import application_settings, host_dependencies, resource_usage, servers, shares, sizes
 
     yield from ((key, server[key]) for key in ("name", "id", "status", "task", "reason", "cell", "host", "image"))
+    yield from application_settings.lines(server["application"]) if server["application"] else ()
     yield "size", f"{sizes.described(server['flavor'])} ({server['flavor']['name']})"
     yield from resource_usage.lines(server["usage"])
     for one in server["addresses"]:
@@ -48,7 +51,8 @@ def _lines(server: dict[str, Any]) -> Iterator[tuple[str, str | None]]:
     for one in server["exposed_ports"]:
         yield "exposed", f"port {one['port']} at {one['address']}, port {one['host_port']}"
     for one in server["volumes"]:
-        yield "volume", f"{one['name'] or one['id']} ({one['size'] or '?'} GiB)"
+        where = f" on {one['path']}" if one["path"] else ""
+        yield "volume", f"{one['name'] or one['id']} ({one['size'] or '?'} GiB){where}"
     for one in server["host_dependencies"] or ():
         yield "depends on", host_dependencies.described(one) if one["is_remote"] else None
     yield from (("share", shares.describe(one)) for one in server["shares"])

@@ -21,6 +21,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--no-volumes", action="store_true", help="keep the current data of volumes other than the root"
     )
+    parser.add_argument("--start", action="store_true", help="start the server afterwards, even if it is stopped")
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
@@ -41,7 +42,8 @@ def run(args: argparse.Namespace) -> int:
         args.yes,
     )
     call = "POST", "nova0", f"{snapshots.path(server)}/{snapshot['id']}/restore"
-    following.follow(cloud, args, server, call, {"volumes": not args.no_volumes})
+    body = {"volumes": not args.no_volumes} | ({"start": True} if args.start else {})
+    following.follow(cloud, args, server, call, body)
     outcome = f"is back at snapshot {snapshot['name']}"
     if not args.no_volumes and (omitted := snapshots.omitted_volumes(server, volumes)):
         outcome += (

@@ -1,55 +1,124 @@
-"""Gets OCI images into the cloud, and builds the settings of their containers."""
+"""Gets OCI images into the cloud, looks for their updates, and builds the settings of their containers."""
 
 from __future__ import annotations
 
 import argparse
-import base64
 import getpass
 import os
-import shlex
 import sys
 import tempfile
 from pathlib import Path
-from typing import Any
-
-import msgspec
+from typing import Any, NamedTuple
 
 from nova0.cli.cloud import workflows
 from nova0.cli.cloud.cloud import Cloud
-from nova0.cli.failure import Failure
+from nova0.cli.failure import Failure, NoCloud
 from nova0.cli.output import Progress
-from nova0.cli.servers import platforms
+from nova0.cli.servers import application_settings, platforms, servers
 from nova0.disk_image.layout import ROOT_TAR
 from nova0.objects import oci
-from nova0.oci_registry import SOURCE_PROPERTY, Pull, PullFailed, Reference
+from nova0.oci_registry import Pull, PullFailed, Reference
+
+_UPDATE_STATES = {
+    True: ("current", ""),
+    False: ("available", ""),
+    None: ("unknown", "an earlier release pulled the image and recorded no digest; `nova0 update` records one"),
+}
 
 
 def user_data(args: argparse.Namespace) -> str:
     """Return the options of `launch` as the user data of an OCI container, in base64."""
-    if wrong := [one for one in args.env or () if "=" not in one]:
-        raise Failure(f"--env {wrong[0]}: use the form NAME=VALUE", code=2)
+    env, command = application_settings.env_of(args), application_settings.command_of(args)
+    return oci.user_data_of(oci.Settings(env, command, args.restart or "no"))
+
+
+class Latest(NamedTuple):
+    """Describes the image that a tag names in its registry."""
+
+    source: str
+    digest: str
+    is_current: bool | None  # It is None if the server's image has no recorded digest.
+    image_id: str | None  # The project can use this image without a pull.
+    is_local: bool = False  # Only this machine can pull the image.
+
+    @property
+    def described(self) -> str:
+        return f"{_reference(self.source).name} ({oci.short_digest({oci.DIGEST_PROPERTY: self.digest})})"
+
+
+def login_of(user: str | None) -> dict[str, str]:
+    """Return a registry login as the API takes it. This asks for the password."""
+    return {"username": user, "password": _password(user)} if user else {}
+
+
+def latest(
+    cloud: Cloud, server: dict[str, Any], application: dict[str, Any], url: str | None, login: dict[str, str]
+) -> Latest:
+    """Look up a reference, by default the server's tag, from the controller. If that fails, do it from this machine."""
+    if not (url := url or application["source"]):
+        example = f"nova0 update {servers.typed(server['name'])} IMAGE"
+        raise Failure(f"the image of {server['name']} was not pulled from a registry: name one with `{example}`")
+    reference, path = _reference(url), f"/servers/{server['id']}/application/check"
     try:
-        command = shlex.split(args.container_command or "")
-    except ValueError as error:
-        raise Failure(f"--command: {error}", code=2) from None
-    env = dict(one.split("=", 1) for one in args.env or ())
-    return base64.b64encode(msgspec.json.encode(oci.Settings(env, command, args.restart or "no"))).decode()
+        found = cloud.post("nova0", path, {"reference": reference.url, **login})["version"]
+        return Latest(found["source"], found["digest"], found["is_current"], found["image_id"])
+    except NoCloud:
+        raise
+    except Failure as refusal:
+        try:
+            digest = _local_digest(cloud, reference, ":".join(login.values()) or None)
+        except PullFailed as error:
+            why = refusal.message.partition(" `nova0 image add")[0]
+            raise Failure(f"{reference.name} could not be checked: {error}. On the controller: {why}") from None
+    image_id = next((one["id"] for one in _copies(cloud, reference) if one.get(oci.DIGEST_PROPERTY) == digest), None)
+    is_current = (application["source"], application["digest"]) == (reference.url, digest)
+    return Latest(reference.url, digest, is_current if application["digest"] else None, image_id, is_local=True)
+
+
+def source_of_update(cloud: Cloud, found: Latest, login: dict[str, str], progress: Progress) -> dict[str, str]:
+    """Return the fields that name the image of an update. An image that the controller cannot pull is uploaded."""
+    if found.image_id:
+        return {"image_id": found.image_id}
+    if not found.is_local:
+        return {"reference": found.source, **login}
+    try:
+        return {"image_id": _upload(cloud, _reference(found.source), ":".join(login.values()) or None, progress)}
+    except PullFailed as error:
+        raise Failure(f"{found.described} was not pulled: {error}") from None
+
+
+def update_states(cloud: Cloud, listed: list[dict[str, Any]]) -> dict[str, tuple[str, str]]:
+    """Map the ID of each OCI container to "available", "current" or "unknown", and to the reason for "unknown"."""
+    states = {}
+    for server in listed:
+        try:
+            if application := application_settings.of_server(cloud, server["id"]):
+                states[server["id"]] = _UPDATE_STATES[latest(cloud, server, application, None, {}).is_current]
+        except NoCloud:
+            raise
+        except Failure as failure:
+            states[server["id"]] = "unknown", failure.message
+    return states
 
 
 def image_for(cloud: Cloud, url: str, user: str | None, progress: Progress) -> dict[str, Any]:
     """Return the newest copy of an OCI image that the project owns or that is public, or else pull the image."""
-    source = _reference(url).url
-    copies = [
+    copies = _copies(cloud, _reference(url))
+    return max(copies, key=lambda one: one["created_at"]) if copies else pull(cloud, url, user, progress)
+
+
+def _copies(cloud: Cloud, reference: Reference) -> list[dict[str, Any]]:
+    return [
         one
         for one in cloud.pages("image", "/images", "images", container_format=oci.ARCHIVE, status="active")
-        if one.get(SOURCE_PROPERTY) == source and (one["owner"] == cloud.project_id or one["visibility"] == "public")
+        if one.get(oci.SOURCE_PROPERTY) == reference.url
+        and (one["owner"] == cloud.project_id or one["visibility"] == "public")
     ]
-    return max(copies, key=lambda one: one["created_at"]) if copies else pull(cloud, url, user, progress)
 
 
 def pull(cloud: Cloud, url: str, user: str | None, progress: Progress) -> dict[str, Any]:
     """Pull an image on the controller. If that fails, pull it on this machine and upload it, as for any other URL."""
-    reference, login = _reference(url), {"username": user, "password": _password(user)} if user else {}
+    reference, login = _reference(url), login_of(user)
     operation = {"results": [{"outcome": "not downloaded"}]}
     progress.stage("pulling", reference.name)
     try:
@@ -82,6 +151,11 @@ def _upload(cloud: Cloud, reference: Reference, credentials: str | None, progres
             cloud.delete("image", f"/images/{image_id}")
             raise
     return image_id
+
+
+def _local_digest(cloud: Cloud, reference: Reference, credentials: str | None) -> str:
+    with tempfile.TemporaryDirectory(prefix="nova0-") as directory:
+        return Pull(reference, platforms.main_architecture(cloud), Path(directory)).digest(credentials)
 
 
 def _reference(url: str) -> Reference:

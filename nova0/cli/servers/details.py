@@ -9,7 +9,15 @@ from typing import Any
 from nova0.cli.cloud import cells
 from nova0.cli.cloud.cloud import Cloud, NotFound
 from nova0.cli.failure import Failure
-from nova0.cli.servers import host_dependencies, host_view, resource_usage, servers, shares, snapshots
+from nova0.cli.servers import (
+    application_settings,
+    host_dependencies,
+    host_view,
+    resource_usage,
+    servers,
+    shares,
+    snapshots,
+)
 from nova0.controller.auth import expiry as times
 from nova0.objects import server_properties
 
@@ -22,17 +30,23 @@ def with_flavor(cloud: Cloud, server_id: str) -> dict[str, Any]:
     return dict(cloud.ask("GET", "compute", f"/servers/{server_id}", headers=headers).json()["server"])
 
 
-def collect(cloud: Cloud, server_id: str) -> dict[str, Any]:
+def collect(cloud: Cloud, server_id: str, *, with_secrets: bool = False) -> dict[str, Any]:
     """Return the document that `nova0 show --json` prints."""
     viewer = host_view.with_host_names(cloud)
     server = with_flavor(viewer, server_id)
     flavor, exposed = server["flavor"], cloud.get("nova0", "/exposed-ports")["exposed_ports"]
     zone = server.get("OS-EXT-AZ:availability_zone")
     cell = zone if zone and not server.get("OS-EXT-SRV-ATTR:host") and zone in cells.sites(cloud) else None
-    dependencies = own_snapshots = None
+    dependencies = own_snapshots = application = None
+    paths = {}
     with suppress(Failure):  # The server's cell is unreachable, or the controller has an earlier release.
         dependencies = host_dependencies.listed(viewer, server_id)
         own_snapshots = [one["name"] for one in snapshots.of_server(cloud, server)]
+        application = application_settings.of_server(cloud, server_id)
+        paths = _mount_paths(cloud, server)
+    if application and with_secrets:
+        application = application_settings.of_server(cloud, server_id, with_secrets=True)
+    volume_ids = [one["id"] for one in server["os-extended-volumes:volumes_attached"]]
     return {
         **{key: server[key] for key in ("id", "name", "status", "created")},
         "task": server.get("OS-EXT-STS:task_state"),
@@ -52,7 +66,8 @@ def collect(cloud: Cloud, server_id: str) -> dict[str, Any]:
             for one in exposed
             if one["server_id"] == server_id
         ],
-        "volumes": [_volume(cloud, cell, one["id"]) for one in server["os-extended-volumes:volumes_attached"]],
+        "volumes": [_volume(cloud, cell, id) | {"path": paths.get(id)} for id in volume_ids],
+        "application": application,
         "usage": resource_usage.of(cloud, f"/servers/{server_id}"),
         "host_dependencies": dependencies,
         "snapshots": own_snapshots,
@@ -79,6 +94,14 @@ def _image_name(cloud: Cloud, image_id: str) -> str:
     with suppress(NotFound):
         return str(cloud.get("image", f"/images/{image_id}")["name"] or image_id)
     return image_id
+
+
+def _mount_paths(cloud: Cloud, server: dict[str, Any]) -> dict[str, str | None]:
+    """Return the path that was chosen for each volume of a container."""
+    if not server["os-extended-volumes:volumes_attached"]:
+        return {}
+    attachments = cloud.get("compute", f"/servers/{server['id']}/os-volume_attachments")["volumeAttachments"]
+    return {one["volumeId"]: one.get(server_properties.MOUNT_PATH) for one in attachments}
 
 
 def _volume(cloud: Cloud, cell: str | None, volume_id: str) -> dict[str, Any]:

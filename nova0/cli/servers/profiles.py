@@ -16,6 +16,7 @@ from typing import Any
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
 from nova0.cli.servers import servers, sizes, user_data
+from nova0.system import redaction
 
 Configure = Callable[[argparse.ArgumentParser], None]
 # An explicit option on one side also overrides the profile's options on the other side.
@@ -28,8 +29,17 @@ def find(cloud: Cloud, name: str) -> dict[str, Any]:
 
 
 def described(profile: dict[str, Any]) -> str:
-    """Return a profile's options as a command line, without the contents of the user data."""
-    return shlex.join(_words({key: "..." if key == "user-data" else one for key, one in profile["options"].items()}))
+    """Return a profile's options as a command line, without the user data and the values that look secret."""
+    words = _words({key: "..." if key == "user-data" else one for key, one in profile["options"].items()})
+    return shlex.join(map(_masked, words))
+
+
+def _masked(word: str) -> str:
+    option, _, text = word.partition("=")
+    name, _, value = text.partition("=")
+    if option == "--env" and redaction.is_secret(name, value):
+        return f"--env={name}={redaction.MASK}"
+    return f"--command={redaction.MASK}" if option == "--command" and redaction.is_secret("", text) else word
 
 
 def collect(args: argparse.Namespace, configure: Configure) -> dict[str, Any]:

@@ -83,6 +83,11 @@ def named_thing(cloud: Cloud, service: str, path: str, key: str, name: str, kind
 def chosen(items: list[dict[str, Any]], name: str, kind: str) -> dict[str, Any]:
     """The one of these called `name` (or with that id)."""
     same = [item for item in items if name in (item["id"], item["name"])]
+    if not same and kind == "image" and len(name) >= 12:
+        from nova0.objects.oci import DIGEST_PROPERTY
+
+        prefix = f"sha256:{name.removeprefix('sha256:')}"
+        same = [item for item in items if item.get(DIGEST_PROPERTY, "").startswith(prefix)]
     if not same:
         raise Failure(f"no {kind} {name!r}: {near.instead(name, [item['name'] for item in items])}")
     if len(same) > 1:

@@ -10,9 +10,11 @@ import os
 import re
 import shutil
 import socket
+import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from typing import IO
+from pathlib import Path
+from typing import IO, Any
 
 import gevent
 from gevent.pool import Pool
@@ -22,11 +24,13 @@ from nova0.controller.image import download, storage, unpacking
 from nova0.controller.quota import images as quota
 from nova0.controller.services import Services
 from nova0.oci_registry import Pull, PullFailed, Reference
-from nova0.system import programs
+from nova0.system import fair_share, programs
 from nova0.system.threads import let_others, offload
 
 MAX_CONNECTIONS = 32
 _ENVIRONMENT = ("PATH", "SSL_CERT_FILE", "SSL_CERT_DIR")
+SLOT_TIMEOUT_S = 10.0  # With the timeout of the check itself, this stays below the minute that clients wait.
+_checks = fair_share.Slots(6)
 
 
 def source(reference: Reference, credentials: str) -> str:
@@ -44,7 +48,7 @@ def pulled(
     """Yield the OCI archive and its image properties. Raise DownloadFailed, OverLimit or StorageFull."""
     name, _, credentials = url.partition("#")
     directory, owner, counted = storage.pull_directory(services.state_dir, image.id), image.owner or "", 0
-    free, proxy = unpacking.free_quota(services, image), _Proxy()
+    free = unpacking.free_quota(services, image)
 
     def watch(size: int) -> None:
         nonlocal counted
@@ -61,18 +65,38 @@ def pulled(
         storage.make_folder(services.state_dir)
         directory.mkdir(mode=0o700)
         stack.callback(offload, shutil.rmtree, directory, True)
-        environment = {key: os.environ[key] for key in _ENVIRONMENT if key in os.environ} | {"HOME": str(directory)}
         try:
-            pull = Pull(Reference.parse(name), image.properties.get("hw_architecture", ""), directory)
-            with proxy.serving() as channel:
-                prefix = [*programs.python_module("nova0.system.proxied"), str(channel)]
-                pull.download(credentials, watch, prefix, pass_fds=[channel], env=environment)
-            properties, archive = offload(pull.properties), offload(pull.archive)
-        except PullFailed as error:
-            raise proxy.refusal or download.DownloadFailed(str(error)) from None
+            with _confined(directory) as options:
+                pull = Pull(Reference.parse(name), image.properties.get("hw_architecture", ""), directory)
+                pull.download(credentials, watch, **options)
+                properties, archive = offload(pull.properties), offload(pull.archive)
         finally:
             services.uploads.add(owner, -counted)
         yield stack.enter_context(archive.open("rb")), properties
+
+
+def digest(url: str, architecture: str, project_id: str) -> str:
+    """Return the digest of the image at a URL from `source`. Raise DownloadFailed or SlotsBusy."""
+    name, _, credentials = url.partition("#")
+    with (
+        _checks.take(project_id, SLOT_TIMEOUT_S),
+        tempfile.TemporaryDirectory(prefix="nova0-") as directory,
+        _confined(Path(directory)) as options,
+    ):
+        return Pull(Reference.parse(name), architecture, Path(directory)).digest(credentials, **options)
+
+
+@contextmanager
+def _confined(directory: Path) -> Iterator[dict[str, Any]]:
+    """Yield the options that confine skopeo to the proxy. Convert PullFailed to DownloadFailed."""
+    proxy = _Proxy()
+    environment = {key: os.environ[key] for key in _ENVIRONMENT if key in os.environ} | {"HOME": str(directory)}
+    try:
+        with proxy.serving() as channel:
+            prefix = [*programs.python_module("nova0.system.proxied"), str(channel)]
+            yield {"prefix": prefix, "pass_fds": [channel], "env": environment}
+    except PullFailed as error:
+        raise proxy.refusal or download.DownloadFailed(str(error)) from None
 
 
 class _Proxy:
@@ -80,7 +104,7 @@ class _Proxy:
 
     def __init__(self) -> None:
         self.refusal: download.DownloadFailed | None = None
-        self._pool = Pool(MAX_CONNECTIONS + 1)
+        self._pool = Pool(MAX_CONNECTIONS + 3)  # Three greenlets accept listeners and connections.
 
     @contextmanager
     def serving(self) -> Iterator[int]:
@@ -93,8 +117,14 @@ class _Proxy:
                 self._pool.kill()
 
     def _accept(self, channel: socket.socket) -> None:
-        with socket.socket(fileno=socket.recv_fds(channel, 1, 1)[1][0]) as listener:
+        """Serve each run of skopeo, which has a network namespace and a listening socket of its own."""
+        while True:
+            listener = socket.socket(fileno=socket.recv_fds(channel, 1, 1)[1][0])
             listener.set_inheritable(False)
+            self._pool.spawn(self._serve, listener)
+
+    def _serve(self, listener: socket.socket) -> None:
+        with listener:
             while True:
                 self._pool.wait_available()
                 self._pool.spawn(self._tunnel, listener.accept()[0])

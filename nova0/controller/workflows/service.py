@@ -10,9 +10,11 @@ import msgspec
 from nova0.controller import hooks, ownership
 from nova0.controller.caller import Caller, service_call, transactional
 from nova0.controller.cells.child import projects as cell_projects
+from nova0.controller.compute import applications
 from nova0.controller.compute.hosts import compute_services
 from nova0.controller.conductor import cancellation, kinds
 from nova0.controller.conductor.workflow import SUBJECT_KIND, Workflow
+from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.identity_tables import ProjectRow, UserRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import BadRequest, Conflict, NotFound
@@ -23,6 +25,7 @@ from nova0.controller.identity.class_list import CLASS, Student
 from nova0.controller.identity.credentials import Vault
 from nova0.controller.identity.rows import get_row
 from nova0.controller.image import catalogue
+from nova0.controller.image.service import distributions
 from nova0.controller.servers import instances
 from nova0.controller.volume.scheduler import pools
 from nova0.controller.volume.type_tables import VolumeServiceRow
@@ -31,6 +34,7 @@ from nova0.controller.workflows.copy_server import CopyServer
 from nova0.controller.workflows.create_class import ClassState, CreateClass, find_account
 from nova0.controller.workflows.drain import Drain, DrainState
 from nova0.controller.workflows.purge import Empty, Purge, PurgeState, Reset
+from nova0.controller.workflows.update_application import Options, UpdateApplication, UpdateState, check_server
 from nova0.objects.cell import MAX_SENTENCE, Inventory, PurgeProgress
 
 DRAIN_REASON = "nova0 drain"
@@ -114,6 +118,52 @@ def copy_server(caller: Caller, server_id: str, name: str, *, with_volumes: bool
     if source.project_id != caller.project_id:
         raise Conflict(f"{source.name} belongs to another project. Sign in to that project to copy it.")
     return CopyServer.start(caller.context, source, name, with_volumes=with_volumes)
+
+
+@service_call("compute POST /operations/update-application", needs="member", resource="server")
+def update_application(
+    caller: Caller,
+    server_id: str,
+    *,
+    image_id: str = "",
+    reference: str = "",
+    username: str = "",
+    password: str = "",
+    **chosen: Any,
+) -> OperationRow:
+    """Start to update an OCI container to an image, or else to a new pull of `reference` or of the container's tag."""
+    if image_id and (reference or username or password):
+        raise BadRequest("image_id: an existing image needs no reference, username or password.")
+    options, subject = Options(**chosen), f"update:{server_id}"
+
+    def checked_server() -> InstanceRow:
+        server = applications.get(server_id, caller.context)
+        if server.project_id != caller.project_id:
+            raise Conflict(f"{server.name} belongs to another project. Sign in to that project to update it.")
+        _running(None, subject)
+        check_server(server, caller.context, options)
+        return server
+
+    server, pull = caller.store.read(checked_server), ""
+    if not image_id:
+        source = applications.reference_of(server, reference).url
+        image_id, operation = distributions.pull(caller, source, username, password)
+        pull = operation.uuid
+    state = UpdateState(
+        label=server.name,
+        stage="pulling" if pull else "",
+        server_id=server.uuid,
+        image_id=image_id,
+        options=options,
+        roles=sorted(caller.context.roles),
+        pull=pull,
+    )
+
+    def record() -> OperationRow:
+        _running(None, subject)
+        return UpdateApplication.record(caller.context, subject, state)
+
+    return caller.store.write(record)
 
 
 @service_call("compute GET /inventory", needs="admin", resource="project")

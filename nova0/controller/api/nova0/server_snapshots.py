@@ -13,6 +13,7 @@ from nova0.controller.formats import validation as v
 
 PATH = "/servers/<server_id>/snapshots"
 _VOLUMES = {"volumes": {"type": "boolean"}}
+_RESTORE = v.obj(_VOLUMES | {"start": {"type": "boolean"}}, [])
 
 
 @route("GET", PATH, needs="reader", returns={"snapshots": list})
@@ -33,7 +34,7 @@ def create(request: Request, server_id: str) -> dict[str, Any]:
     return {"snapshot": _view(service.create(request, server_id, **request.body["snapshot"]))}
 
 
-@route("POST", PATH + "/<snapshot_id>/restore", needs="member", success=202, body=v.obj(_VOLUMES, []), also=(409,))
+@route("POST", PATH + "/<snapshot_id>/restore", needs="member", success=202, body=_RESTORE, also=(409,))
 def restore(request: Request, server_id: str, snapshot_id: str) -> None:
     service.restore(request, server_id, snapshot_id, **request.body)
 

@@ -89,6 +89,7 @@ def _root_volume(row: InstanceRow, context: RequestContext, image: ImageRef, rei
 class RebuildState(ReplacementState):
     reimage: str = ""  # The ID of the image that overwrites the root volume.
     keeps_disk: bool = False
+    is_update: bool = False  # The server returns to its former state, instead of ERROR, if it keeps its old disk.
 
 
 class Rebuild(Replacement[RebuildState]):
@@ -195,7 +196,8 @@ class Rebuild(Replacement[RebuildState]):
 
     def gave_up(self, error: Exception) -> Commit:
         """ERROR, as in Nova: clients take ACTIVE for a rebuild that worked."""
-        if (self.row.past_return and self.step != "await_volume") or self.row.cancel or self.step == "check_image":
+        is_reported_elsewhere = self.state.is_update or self.step == "check_image"
+        if (self.row.past_return and self.step != "await_volume") or self.row.cancel or is_reported_elsewhere:
             return super().gave_up(error)
 
         def commit() -> None:

@@ -51,6 +51,7 @@ class RestoreSnapshot(InPlaceRestore[RestoreSnapshotState]):
         keeps_data = any(not one.read_only and one.volume_id not in volumes for one in attached)
         keeps_data |= bool(row.spec.local_disks("").keys() - snapshot.contents.disks.keys())
         data = {"snapshot_id": snapshot.id, "volumes": volumes, "keeps_data": keeps_data}
+        data |= {"runs": True} if body.get("start") else {}
         return cls.data_for(row, snapshot.contents, snapshot.contents.settings) | data
 
     def snapshot(self) -> ServerSnapshotRow:

@@ -34,8 +34,8 @@ def create(caller: Caller, server_id: str, name: str, volumes: bool = False) -> 
 
 @service_call("compute POST /servers/{id}/snapshots/{id}/restore", needs="member", resource="server")
 @transactional
-def restore(caller: Caller, server_id: str, snapshot_id: str, volumes: bool = True) -> None:
-    body = {"id": snapshot_id, "volumes": volumes}
+def restore(caller: Caller, server_id: str, snapshot_id: str, volumes: bool = True, start: bool = False) -> None:
+    body = {"id": snapshot_id, "volumes": volumes, "start": start}
     server_actions.begin_task(RestoreSnapshot.kind, RESTORE, server_id, caller.context, body)
 
 

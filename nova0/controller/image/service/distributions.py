@@ -19,6 +19,7 @@ from nova0.disk_image.layout import ROOT_TAR
 from nova0.objects import oci
 from nova0.objects.architecture import X86_64
 from nova0.oci_registry import PullFailed, Reference
+from nova0.system.fair_share import SlotsBusy
 
 LOOKUP_TIMEOUT_S = 30.0
 
@@ -65,19 +66,35 @@ def start(caller: Caller, name: str) -> tuple[str, OperationRow]:
 @service_call("compute POST /operations/import-oci", needs="member", resource="image")
 def pull(caller: Caller, reference: str, username: str = "", password: str = "") -> tuple[str, OperationRow]:
     """Create an image, and start to pull it from a registry. Return the image's ID and the operation."""
-    if bool(username) != bool(password):
-        raise BadRequest("username, password: specify both or neither.")
     try:
         parsed = Reference.parse(reference)
-        url = oci_pull.source(parsed, username and f"{username}:{password}")
     except PullFailed as error:
         raise BadRequest(f"reference: {error}.") from None
-    except download.DownloadFailed as error:
-        raise BadRequest(f"reference: {error}. `nova0 image add {parsed.url}` pulls on your own machine.") from None
+    url = _source(parsed, username, password)
     stores.check(caller, store_names := stores.choose(None, (), all_stores=False))
     attributes = {"name": parsed.name, "disk_format": ROOT_TAR, "container_format": oci.ARCHIVE}
     wanted = imports.Wanted(store_names, url=url, delete_on_failure=True)
     return _import(caller, attributes | {"hw_architecture": _architecture(caller)}, wanted)
+
+
+def digest(caller: Caller, reference: Reference, username: str, password: str) -> str:
+    """Return the digest of the image that a pull would fetch. The calling service has checked the permissions."""
+    url = _source(reference, username, password)
+    try:
+        return oci_pull.digest(url, _architecture(caller), caller.context.project_id)
+    except download.DownloadFailed as error:
+        raise Conflict(f"The controller could not check {reference.name}: {error}.") from None
+    except SlotsBusy:
+        raise ApiError(503, "The controller is checking too many images. Retry in a minute.") from None
+
+
+def _source(reference: Reference, username: str, password: str) -> str:
+    if bool(username) != bool(password):
+        raise BadRequest("username, password: specify both or neither.")
+    try:
+        return oci_pull.source(reference, username and f"{username}:{password}")
+    except download.DownloadFailed as error:
+        raise BadRequest(f"reference: {error}. `nova0 image add {reference.url}` pulls on your own machine.") from None
 
 
 def _import(caller: Caller, attributes: dict[str, Any], wanted: imports.Wanted) -> tuple[str, OperationRow]:

@@ -1,0 +1,60 @@
+"""A host with real containers, and a registry in which the tag `app` can move to new versions."""
+
+import json
+from contextlib import contextmanager
+
+from tests import oci
+from tests.vm.hosts import run
+from tests.vm.mixed_lab import MixedLab
+
+SERVE = 'echo "version $VERSION serves $GREETING"; trap "echo stopped >>/data/stops; exit" TERM; httpd -f & wait'
+CRASH = "echo migrated >/data/file; sync; sleep 1; exit 3"
+
+
+class ApplicationLab(MixedLab):
+    """The controller may pull `app`. Only the command line can pull `local_app`, which has the same images."""
+
+    def __init__(self, switch, cache, image, directory):
+        super().__init__(switch, cache, image, hosts=1, drivers="lxc")
+        self.remote, self._layout, self._version = switch.host(), oci.build(directory), 0
+        self.app, self.local_app = (f"docker://{self.remote.address}:{port}/app" for port in (5443, 5444))
+        self.options |= {
+            "NOVA0_IMAGE__DOWNLOAD_HOSTS": self.remote.address,
+            "NOVA0_IMAGE__DOWNLOAD_PORTS": "5443",
+            "NOVA0_IMAGE__DOWNLOAD_NETWORKS": self.remote.address,
+            "SSL_CERT_FILE": str(oci.certificate(directory, self.remote.address)),
+        }
+
+    def push(self, script=SERVE):
+        """Move the tag to a new version in Docker's format. Return its number and its short digest."""
+        self._version += 1
+        settings = ("user=root", f"env=VERSION={self._version}", f"cmd={script}", "volume=/data")
+        run("umoci", "config", "--image", self._layout, *(f"--config.{one}" for one in settings))
+        self.remote.run("skopeo", "copy", "--dest-tls-verify=false", "--format=v2s2", f"oci:{self._layout}", self.app)
+        manifest = json.loads(self.remote.run("skopeo", "inspect", "--tls-verify=false", "--raw", self.app))
+        return self._version, manifest["config"]["digest"].removeprefix("sha256:")[:12]
+
+    def run(self, *words):
+        """Return the finished process of a command that may fail."""
+        return self._run("lab1", tuple(map(str, words)), 330, "")
+
+    def json(self, *words):
+        return json.loads(self.do(*words, "--json"))
+
+    def version(self, server):
+        return int(self.shell(server, "echo $VERSION"))
+
+
+@contextmanager
+def application_lab(switch, cache, image, directory, *options):
+    lab = ApplicationLab(switch, cache, image, directory)
+    address, namespace = lab.remote.address, lab.remote.namespace
+    try:
+        with (
+            oci.registry(directory, f"{address}:5443", namespace, {}, auth={}),
+            oci.registry(directory, f"{address}:5444", namespace, {}, auth={}),
+        ):
+            lab.start(*(one.format(address=lab.first.address) for one in options))
+            yield lab
+    finally:
+        lab.end()
