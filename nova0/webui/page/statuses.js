@@ -50,6 +50,7 @@ const resourceLabels = () => ({
 const taskLabels = () => ({
   creating_snapshot: t("taking a snapshot"),
   deleting_snapshot: t("deleting a snapshot"),
+  changing_settings: t("changing settings"),
   changing_shares: t("changing shares"),
 });
 

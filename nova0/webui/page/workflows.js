@@ -11,6 +11,7 @@ const LABELS = {
   purge: (name) => t("Deleting {name}", { name }),
   reset: (name) => t("Reset {name}", { name }),
   "copy-server": (name) => t("Copying {name}", { name }),
+  "update-application": (name) => t("Updating {name}", { name }),
   "create-class": (name) => t("Creating {name}", { name }),
 };
 const labelOf = (operation) => LABELS[operation.kind](operation.subject);

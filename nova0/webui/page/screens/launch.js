@@ -9,10 +9,10 @@ import { html, route, useEffect, useState } from "../view.js";
 import { Card, Empty, Facts, loaded, Meter, Screen } from "../widgets.js";
 import { importKey } from "./keys.js";
 import { imageOf } from "./launch/distributions.js";
-import { pullImage } from "./launch/oci.js";
+import { programFields, pullImage, volumePaths } from "./launch/oci.js";
 import { Profiles } from "./launch/profiles.js";
 import { commands, CUSTOM, fits, isIso, launch, minDisk, NEW_VOLUME, previewUserData, readChoices, releaseOf, withDefaults } from "./launch/request.js";
-import { marked, MOUNT, sizeFields, startFields } from "./server/choices.js";
+import { marked, MOUNT, sizeFields, startFields, versionOf } from "./server/choices.js";
 import { LanIsMissing } from "./server/connect.js";
 import { CONTAINER, INSTANT, kindLabel, OCI, runsOci, VM } from "./server/drivers.js";
 import { defaultPath, isUsb, shareKind } from "./shares.js";
@@ -49,7 +49,7 @@ function Images({ values: { image, release, kind, sources: data }, choose }) {
   }
   const others = data.images.filter((one) => !releaseOf(one, data.distributions));
   const imageTile = (one) => html`<${Tile} key=${one.id} name="image" value=${one.id} checked=${!release && one.id === image?.id} title=${marked(one)}
-    text=${[isIso(one) ? t("Installer ISO") : one.instance_uuid && t("Snapshot"), bytes(one.size)].filter(Boolean).join(" · ")}
+    text=${[isIso(one) ? t("Installer ISO") : one.instance_uuid && t("Snapshot"), versionOf(one), bytes(one.size)].filter(Boolean).join(" · ")}
     mark=${html`<span class="mark"><${Icon} name="images" /></span>`} onChange=${() => choose({ kind, image: one.id })} />`;
   return html`<${Section} title=${t("Image")}>
     ${data.distributions.length > 0 && html`<div class="tiles">${data.distributions.map(distributionTile)}</div>`}
@@ -104,11 +104,12 @@ function Key({ data, values: { key }, choose }) {
   <//>`;
 }
 
-function Volumes({ data, values: { volumeIds, hasMountPaths }, choose }) {
+function Volumes({ data, values: { image, volumeIds, hasMountPaths }, choose }) {
   const [hasNew, setHasNew] = useState(false);
   const pathField = (tag, label) => hasMountPaths && html`<${Field} key=${tag} name=${MOUNT + tag} label=${label} pattern="/.+" optional hint=${t("The default is /mnt/DEVICE, such as /mnt/vdb.")} />`;
   const toggle = ({ id }) => choose({ volumeIds: volumeIds.includes(id) ? volumeIds.filter((one) => one !== id) : [...volumeIds, id] });
   return html`<${Section} title=${t("Volumes")}>
+    ${volumePaths(image).length > 0 && html`<p class="note">${t("This image keeps data in {paths}. Attach a volume or a share there, or an update will erase that data.", { paths: volumePaths(image).join(", ") })}</p>`}
     ${data.volumes.length > 0 && html`<div class="tiles scrolling">${data.volumes.map((one) => html`<${Tile} key=${one.id} type="checkbox" checked=${volumeIds.includes(one.id)}
       mark=${html`<span class="mark"><${Icon} name="volumes" /></span>`} title=${nameOf(one)} text=${gib(one.size)} onChange=${() => toggle(one)} />`)}</div>`}
     ${data.volumes.filter(({ id }) => volumeIds.includes(id)).map((one) => pathField(one.id, t("Path of {name}", { name: nameOf(one) })))}
@@ -154,10 +155,7 @@ function Options({ values, choose, errors }) {
   const { kind, canBootFromVolume, needs, rootGib } = values;
   const bound = (name) => ({ name, errors, optional: true, value: values[name], onInput: (event) => choose({ [name]: event.target.value }) });
   return html`<${Section} title=${kind === OCI ? t("Program") : t("User data")}>
-    ${kind === OCI ? html`
-      <${Field} ...${bound("env")} label=${t("Environment")} type="textarea" rows="3" hint=${t("Enter one NAME=VALUE per line, without quotes.")} />
-      <${Field} ...${bound("command")} label=${t("Command")} autocapitalize="none" hint=${t("Leave this empty for the image's command.")} />
-      <${Field} ...${bound("restart")} label=${t("Restart when the program exits")} options=${[["no", t("Never")], ["on-failure", t("After a failure")], ["always", t("Always")]]} />`
+    ${kind === OCI ? programFields().map((one) => html`<${Field} key=${one.name} ...${one} ...${one.type === "file" ? { errors } : bound(one.name)} />`)
       : html`<${UserData} ...${bound("userData")} />`}
     <details>
       <summary>${t("More options")}</summary>

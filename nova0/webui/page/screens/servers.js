@@ -11,6 +11,7 @@ import { cellOf, useCells } from "./cells.js";
 import { serverKind, useDrivers } from "./server/drivers.js";
 import { offeredFor, offeredForAll } from "./server/operations.js";
 import { addressesOf, hostOf, ServerLink, Status } from "./server/status.js";
+import { UPDATE, useUpdateCheck } from "./server/updates.js";
 import { spaceColumn, usageColumn, useUsage } from "./usage.js";
 
 const same = () => ({
@@ -24,7 +25,7 @@ async function projectNames() {
   return new Map(projects.map((one) => [one.id, one.name]));
 }
 
-function List({ all }) {
+function List({ all, updateColumn }) {
   const projects = useData(["identity"], projectNames).data;
   const cells = useCells();
   const usage = useUsage("servers");
@@ -52,6 +53,7 @@ function List({ all }) {
     },
     { title: t("Name"), class: "main", text: (one) => one.name, cell: (one) => html`<${ServerLink} server=${one} /><small class="narrow">${addressesOf(one)[0]}</small>` },
     { title: t("Status"), text: (one) => serverStatusLabel(one.status), cell: (one) => html`<${Status} server=${one} />` },
+    updateColumn,
     { title: t("Kind"), class: "wide", cell: serverKind },
     { title: t("Addresses"), class: "wide", cell: (one) => addressesOf(one).join(", ") },
     usageColumn(t("CPU"), usage, "cpu_percent", percent, size(({ vcpus }) => `${vcpus} vCPU`)),
@@ -69,18 +71,19 @@ function List({ all }) {
   return html`<${Table} label=${t("Servers")} columns=${columns} rows=${all} toolbar=${toolbar} keywords=${keywords} empty=${empty} />`;
 }
 
-const RunningCopies = () => html`<${Operations} of=${useOperations("copy-server")} />`;
+const RunningOperations = () => html`<${Operations} of=${useOperations("copy-server", UPDATE)} />`;
 
 export default function Servers({ words: [id, ...words] }) {
   const state = servers.use();
   const [detail, setDetail] = useState({});
+  const updates = useUpdateCheck(state.data ?? []);
   useEffect(() => {
     if (id) import("./server/detail.js").then((data) => setDetail({ data }), (error) => setDetail({ error }));
   }, [Boolean(id)]);
   if (id) return loaded(detail, ({ Server }) => html`<${Server} key=${id} id=${id} words=${words} />`);
   const launch = may("member") && html`<a class="button primary" href="#/launch">${t("Launch a server")}</a>`;
-  return html`<${Screen} title=${t("Servers")} actions=${launch} same=${same()}>
-    <${RunningCopies} />
-    ${loaded(state, (all) => html`<${List} all=${all} />`)}
+  return html`<${Screen} title=${t("Servers")} actions=${html`${updates.button}${launch}`} same=${same()}>
+    <${RunningOperations} />
+    ${loaded(state, (all) => html`<${List} all=${all} updateColumn=${updates.column} />`)}
   <//>`;
 }

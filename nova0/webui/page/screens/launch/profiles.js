@@ -1,11 +1,11 @@
 // Converts between the launch form and a profile, which stores options of `nova0 launch` as they are typed.
 import { nova0 } from "../../api.js";
-import { ask, confirmDelete, Field } from "../../dialog.js";
+import { ask, attempt, confirmDelete, Field } from "../../dialog.js";
 import { base64, options } from "../../format.js";
 import { t } from "../../language.js";
 import { html } from "../../view.js";
 import { CONTAINER, INSTANT, OCI } from "../server/drivers.js";
-import { ociSettings } from "./oci.js";
+import { envText, ociSettings } from "./oci.js";
 import { CUSTOM, extraOptions, optionWords } from "./request.js";
 
 const MIB = { M: 1, G: 1024, T: 1024 ** 2 };
@@ -56,7 +56,7 @@ function choicesFor(option, value, data, { kinds, kind }) {
     share: () => ({ shares: list.map((one) => shareOf(one, data.shares)) }),
     "start-order": () => ({ startOrder: whole }),
     "start-delay": () => ({ startDelay: whole }),
-    env: () => !/[\r\n]/.test(text) && { env: list.join("\n") },
+    env: () => !/[\r\n]/.test(text) && list.every((one) => one.includes("=")) && { env: envText(list.map((one) => one.split(/=(.*)/s))) },
     command: () => !/[\r\n]/.test(text) && { command: text },
     restart: () => ({ restart: ["no", "on-failure", "always"].find((one) => one === text) }),
   };
@@ -64,8 +64,8 @@ function choicesFor(option, value, data, { kinds, kind }) {
   return choices && !Object.values(choices).includes(undefined) ? choices : null;
 }
 
-/** Returns the options of a profile that has the form's values. */
-function optionsOf(data, values) {
+/** Returns the options of a profile that has the form's values, and these variables as a list of NAME=VALUE. */
+function optionsOf(data, values, env) {
   const { kind, flavor, size, networkId, lan, key, userData } = values;
   const network = named(data.networks, networkId);
   const all = {
@@ -76,13 +76,14 @@ function optionsOf(data, values) {
     lan: Boolean(lan),
     key: kind !== OCI && (key || "none"),
     "user-data": base64(userData),
+    env: kind === OCI && env?.length && env,
   };
-  return { ...Object.fromEntries(Object.entries(all).filter(([, value]) => value)), ...extraOptions(values) };
+  return { ...Object.fromEntries(Object.entries(all).filter(([, value]) => value)), ...extraOptions({ ...values, env: "" }) };
 }
 
 /** Returns the options of a profile that a launch would not use, for example because they do not suit the image. */
 function unapplied(profile, data, values) {
-  const current = optionsOf(data, values);
+  const current = optionsOf(data, values, values.env && profile.options.env);
   function lacksShare(text) {
     const { id, path, readOnly } = shareOf(String(text), data.shares);
     return !values.shares.some((one) => one.id === id && (one.path || !path) && (one.readOnly || !readOnly));
@@ -105,9 +106,10 @@ export function Profiles({ data, values, chosen, choose }) {
     const cleared = Object.fromEntries((chosen.fromProfile ?? []).map((key) => [key, undefined]));
     choose({ ...cleared, ...choices, profile: id, fromProfile: Object.keys(choices).filter((key) => key !== "image") });
   }
-  function save({ target: { form } }) {
+  async function save({ target: { form } }) {
     if (!form.reportValidity()) return;
-    const stored = optionsOf(data, values);
+    const { env = {} } = values.kind === OCI ? await ociSettings(values, form.elements.envFile.files[0]) : {};
+    const stored = optionsOf(data, values, Object.entries(env).map((pair) => pair.join("=")));
     ask({
       title: t("Save as a profile"),
       text: html`<pre tabindex="0">${described(stored)}</pre>
@@ -115,7 +117,6 @@ export function Profiles({ data, values, chosen, choose }) {
       fields: [{ name: "name", label: t("Name") }],
       confirm: t("Save"),
       async run({ name }) {
-        if (values.kind === OCI) ociSettings(values); // This refuses invalid settings.
         choose({ profile: (await nova0.post("/profiles", { profile: { name, options: stored } })).profile.id });
       },
     });
@@ -125,7 +126,7 @@ export function Profiles({ data, values, chosen, choose }) {
   return html`${data.profiles.length > 0 && html`<${Field} name="profile" label=${t("Profile")} optional value=${profile?.id ?? ""} options=${[["", t("None")], ...options(data.profiles)]} onChange=${apply} />`}
     ${omitted && html`<p class="problem" role="status">${t("These options of the profile are not applied:")}<br /><code>${omitted}</code></p>`}
     <div class="buttons">
-      <button type="button" onClick=${save}>${t("Save as a profile")}</button>
+      <button type="button" onClick=${attempt(save)}>${t("Save as a profile")}</button>
       ${profile && html`<button type="button" class="destructive" onClick=${remove}>${t("Delete the profile")}</button>`}
     </div>`;
 }

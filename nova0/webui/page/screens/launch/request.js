@@ -7,7 +7,7 @@ import { bootableImages, bySize, flavorOfSize, isOwn, MOUNT, startProperties } f
 import { canRun, CONTAINER, hasHosts, imageKind, imageSupports, INSTANT, INSTANT_PROPERTY, isEnabled, modeOf, mountsVolumes, OCI, readDrivers, runsOci, VM } from "../server/drivers.js";
 import { featureOf, isFree, isUsb, listShares } from "../shares.js";
 import { download, imageOf, listDistributions, shortName } from "./distributions.js";
-import { linesOf, ociSettings } from "./oci.js";
+import { ociSettings } from "./oci.js";
 
 export const CUSTOM = "custom";
 export const NEW_VOLUME = "new-volume"; // This tag stands for the volume that is created with the server.
@@ -151,7 +151,7 @@ function check({ lan, networkId, volumeIds }, count, userData) {
 /** Creates the servers and returns their IDs. If one of them cannot get its LAN address, they are all deleted. */
 export async function launch(data, values, form, reportDownload) {
   const { release, name, networkId, key, rootGib, lan, volumeIds } = values;
-  const [count, userData] = [Number(form.count ?? 1), values.kind === OCI ? ociSettings(values) : values.userData];
+  const [count, userData] = [Number(form.count ?? 1), values.kind === OCI ? JSON.stringify(await ociSettings(values, form.envFile)) : values.userData];
   check(values, count, new TextEncoder().encode(userData));
   const prepared = values.userData ? await previewUserData(userData) : { user_data: base64(userData), warnings: [] };
   const flavor = values.flavor ?? (await flavorOfSize(values.size));
@@ -196,10 +196,10 @@ async function connectToLan(id) {
 /** Returns a duration for --expires, which takes a whole number of up to five digits. */
 const durationOf = (hours) => (hours % 1 && hours < 1000 ? `${Math.round(hours * 60)}m` : `${Math.min(Math.round(hours), 99_999)}h`);
 
-/** Returns the options of `nova0 launch` for the expiry, the shares, the start order and an OCI container. */
+/** Returns the options of `nova0 launch` for the expiry, the shares, the start order and an OCI container, whose variables are in a file. */
 export function extraOptions({ kind, hours, shares, startOrder, startDelay, env, command, restart }) {
   const all = { expires: hours && durationOf(hours), share: shares.map(shareHint), "start-order": startOrder, "start-delay": startDelay };
-  if (kind === OCI) Object.assign(all, { env: linesOf(env), command, restart });
+  if (kind === OCI) Object.assign(all, { "env-file": env && "app.env", command, restart });
   return Object.fromEntries(Object.entries(all).filter(([, value]) => value.length));
 }
 

@@ -34,6 +34,7 @@ const labels = () => [
   [t("Restore a snapshot"), "restoreSnapshot", "restore_snapshot"],
   [t("Restore a backup"), "restoreBackup", "restore_backup"],
   [t("Change shares"), "changeShares", "change_shares"],
+  [t("Change the settings"), "changeSettings", "change_settings"],
   [t("Back up"), "createBackup"],
   [t("Set a password"), "changePassword", "change_password"],
   [t("Change CD"), "change_cdrom"],

@@ -1,7 +1,7 @@
 // The images and sizes that the forms offer for a server.
 import { image, may, nova0, session, unlessGone } from "../../api.js";
 import { FieldError } from "../../dialog.js";
-import { byName, nameOf } from "../../format.js";
+import { byName, nameOf, time } from "../../format.js";
 import { t } from "../../language.js";
 
 export const [START_ORDER, START_DELAY] = ["nova0:start_order", "nova0:start_delay"];
@@ -21,8 +21,12 @@ export async function bootableImages(meant = "") {
   return byName(offered.filter((one) => one?.status === "active" && isDisk(one)));
 }
 
+export const shortDigest = (digest) => digest?.replace("sha256:", "").slice(0, 12);
+/** Returns the date and the digest of an OCI image, because each pull of a tag has the same name. */
+export const versionOf = (one) => one.img_oci_config && [time(one.created_at), shortDigest(one.img_oci_digest)].filter(Boolean).join(" · ");
+
 export const imageOptions = (images) =>
-  images.map((one) => [one.id, one.disk_format === "iso" ? t("{name} (installer ISO)", { name: marked(one) }) : marked(one)]);
+  images.map((one) => [one.id, one.disk_format === "iso" ? t("{name} (installer ISO)", { name: marked(one) }) : [marked(one), versionOf(one)].filter(Boolean).join(" · ")]);
 
 /** Returns the fields of a server size. The values are in vCPUs, MiB and GiB. */
 export function sizeFields(initial, minimum = {}) {

@@ -17,6 +17,7 @@ import { RestorePoints } from "./restore_points.js";
 import { Snapshots } from "./snapshots.js";
 import { Status } from "./status.js";
 import { Summary } from "./summary.js";
+import { FailedUpdate, UPDATE } from "./updates.js";
 
 const LOG_LINES = 1000;
 const LOG_EVERY_MS = 1500; // a guest writes without the controller's knowing: there is no event for it
@@ -92,7 +93,7 @@ export function Server({ id, words: [tab = "", ...words] }) {
   const state = useData([{ kind: "servers", id }, "hosts"], async () => (isId ? compute.get(`/servers/${id}`).catch(unlessGone) : null));
   const troubles = useData([{ kind: "servers", id }, "hosts"], () => nova0.get("/troubles")).data?.troubles ?? [];
   const cells = useCells();
-  const copies = useOperations("copy-server");
+  const running = useOperations("copy-server", UPDATE);
   useDrivers();
   return loaded(state, (found) => {
     if (!found) {
@@ -111,7 +112,8 @@ export function Server({ id, words: [tab = "", ...words] }) {
       ${cell?.state === "down" && html`<p class="problem">${t("Cell {name} is unreachable, so the state of this server is unknown.", cell)}</p>`}
       ${cell && html`<p class="note">${t("Manage the interfaces and volumes of this server with an OpenStack client, in the region {name}.", cell)}</p>`}
       ${!cell && html`<${HostDependencies} id=${id} />`}
-      <${Operations} of=${copies.filter((one) => one.subject === server.name)} />
+      ${isOci(server) && !cell && html`<${FailedUpdate} server=${server} />`}
+      <${Operations} of=${running.filter((one) => one.subject === server.name)} />
       <${Tabs} label=${t("Server details")} tabs=${tabs.map(([word, [label]]) => [`#/servers/${id}/${word}`, label, word === current])} />
       <${Tab} key=${current} kind=${current} server=${server} cell=${cell} words=${words} />
     <//>`;

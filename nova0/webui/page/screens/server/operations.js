@@ -1,7 +1,7 @@
 // What can be done to servers from the page, and in which states: those of docs/reference/server-actions.md.
-import { compute, may, session } from "../../api.js";
+import { compute, may, session, unlessGone } from "../../api.js";
 import { ask, attempt, FieldError, toast } from "../../dialog.js";
-import { byName, flavorSize, today } from "../../format.js";
+import { byName, EXPIRES_AT, expiry, flavorSize, today } from "../../format.js";
 import { t } from "../../language.js";
 import { holding, servers as allServers } from "../../live.js";
 import { html } from "../../view.js";
@@ -11,6 +11,7 @@ import { bootableImages, flavorOfSize, imageOptions, sizeFields, startFields, st
 import { imageKind, isOci, isSpare, supports } from "./drivers.js";
 import { SNAPSHOT_STATES, takeSnapshot } from "./snapshots.js";
 import { hostOf, neverStarted, taskOf, volumesOf } from "./status.js";
+import { dataLoss, readApplication, update } from "./updates.js";
 
 const AT_ONCE = 4; // requests of one bulk action: the browser has few connections
 
@@ -101,6 +102,19 @@ function setStartOrder([server]) {
   });
 }
 
+function setExpiry([server]) {
+  const path = `/servers/${server.id}/metadata`;
+  ask({
+    title: t("Set the expiry"),
+    text: t("An expired server is stopped, and deleted later."),
+    fields: [{ name: "hours", label: t("Expires after (hours)"), type: "number", min: 0.1, max: 100_000, step: "any", optional: true, hint: t("Leave this empty for no expiry.") }],
+    confirm: t("Save"),
+    run: ({ hours }) => (hours
+      ? compute.post(path, { metadata: { [EXPIRES_AT]: expiry(new Date(Date.now() + hours * 3600e3)) } })
+      : compute.delete(`${path}/${EXPIRES_AT}`).catch(unlessGone)),
+  });
+}
+
 export function saveAsImage([server]) {
   ask({
     title: t("Save as an image"),
@@ -131,9 +145,10 @@ async function resize([server]) {
 
 export async function rebuild([server], imageId = server.image.id) {
   const images = (await bootableImages(imageId)).filter((one) => imageKind(one) === imageKind(server.image?.properties));
+  const warning = isOci(server) && dataLoss(await readApplication(server));
   ask({
     title: t("Rebuild"),
-    text: t("The disk of {name} will be replaced with the image. All data on the disk will be lost.", server),
+    text: html`<p>${t("The disk of {name} will be replaced with the image. All data on the disk will be lost.", server)}</p>${warning}`,
     fields: [{ name: "imageRef", label: t("Image"), options: [["", ""], ...imageOptions(images)], initial: imageId }],
     danger: true,
     run: (values) => act(server, "rebuild", values),
@@ -194,12 +209,14 @@ function operations() {
     { label: t("Save as an image"), needs: "snapshot", states: whole, run: saveAsImage },
     { label: t("Copy the server"), needs: "snapshot", states: whole, when: (one) => one.tenant_id === session.value?.project.id, run: copy },
     { label: t("Resize"), needs: "resize", states: "ACTIVE SHUTOFF", run: resize },
+    { label: t("Update"), states: "ACTIVE SHUTOFF", when: (one) => isOci(one) && one.tenant_id === session.value?.project.id, run: async ([one]) => update(one, await readApplication(one)) },
     { label: t("Rebuild"), needs: "rebuild", states: "ACTIVE ERROR SHUTOFF", tone: "destructive", run: rebuild },
     { label: t("Rescue"), needs: "rescue", states: "ACTIVE ERROR SHUTOFF", run: plain("rescue") },
     { label: t("Set a password"), needs: "set_password", states: "ACTIVE", when: (one) => !isOci(one), run: setPassword },
     may("admin") && { label: t("Migrate"), states: "ACTIVE PAUSED SHUTOFF", when: (one) => movesLive(one) || (one.status !== "PAUSED" && supports(one, "cold_migration")), run: move },
     { label: t("Rename"), during: true, run: rename },
     { label: t("Start order"), states: whole, run: setStartOrder },
+    { label: t("Set the expiry"), states: whole, run: setExpiry },
     { label: t("Lock"), during: true, when: (one) => !one.locked, run: plain("lock") },
     { label: t("Unlock"), during: true, when: (one) => one.locked, run: plain("unlock") },
     { label: t("Delete"), during: true, bulk: true, tone: "destructive", run: remove },

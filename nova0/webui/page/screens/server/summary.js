@@ -14,9 +14,10 @@ import { ruleFields, ruleOf, Rules } from "../firewall.js";
 import { ServerShares } from "../shares.js";
 import { Graphs } from "../usage.js";
 import { ServerVolumes } from "../volumes.js";
+import { Application } from "./application.js";
 import { bootableImages, marked, MOUNT, START_DELAY, START_ORDER } from "./choices.js";
 import { Connect } from "./connect.js";
-import { serverKind, supports } from "./drivers.js";
+import { isOci, serverKind, supports } from "./drivers.js";
 import { rebuild, saveAsImage } from "./operations.js";
 import { hostOf } from "./status.js";
 
@@ -128,6 +129,7 @@ export function Summary({ server, cell }) {
   const source = useData([], async () => (imageId ? image.get(`/images/${imageId}`).catch(unlessGone) : null), [imageId]).data;
   const properties = Object.entries(server.metadata ?? {}).filter(([key]) => !key.startsWith(MOUNT) && ![START_ORDER, START_DELAY].includes(key));
   return html`<div class="cards pairs"><${Connect} server=${server} image=${source} /><${Details} server=${server} source=${source} cell=${cell} /></div>
+    ${isOci(server) && html`<${Application} server=${server} cell=${cell} />`}
     <${Graphs} hasLive path="/servers/${server.id}" memory=${server.flavor.ram} status=${server.status}
       absence=${t("Only running QEMU virtual machines and containers are sampled.")} />
     <div class="cards pairs">
