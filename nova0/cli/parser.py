@@ -24,7 +24,6 @@ Basic commands:
   shell, exec, cp       Log in to a server, run a program, or copy files
   start, stop, restart  Change a server's power state
   rename, copy, rm      Rename, copy or delete a server
-  set, update           Change the settings of an OCI container, or update its image
   expose                Make a server reachable from other machines
   ui                    Show the address of the web UI
   doctor                Find problems and show how to fix them

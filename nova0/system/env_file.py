@@ -15,9 +15,8 @@ from nova0.system.user_text import TextError
 MAX_FILE_BYTES = 256 << 10
 MAX_CHARACTERS = 49_149  # All names and values together must fit into a server's user data.
 MAX_NESTING = 16
-_BLANK = r"[^\S\n]*"
 _IGNORED = re.compile(r"(?:\s|#[^\n]*)*")
-_NAME = re.compile(rf"(?:export[^\S\n]+)?([\w.\[\]-]+){_BLANK}(?:([=:]){_BLANK}|(?=\n|\Z))")
+_NAME = re.compile(r"(?:export[^\S\n]+)?([A-Za-z0-9_.\[\]-]+)[^\S\n]*(?:([=:])[^\S\n]*|(?=\n|\Z))")
 _QUOTED = re.compile(r"""(?:"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')(?![^\s#])""", re.DOTALL)
 _UNQUOTED = re.compile(r"[^\n]*")
 _ESCAPE = re.compile(r'\\([abfnrtv$"\\]|0[0-3][0-7]{2})')
@@ -53,7 +52,7 @@ class _Parser:
         while (ignored := _IGNORED.match(text, end)) and ignored.end() < len(text):
             self._line, start = self._line + text.count("\n", start, ignored.end()), ignored.end()
             if (statement := _NAME.match(text, start)) is None:
-                raise self._error("use the form NAME=VALUE, without spaces or symbols in the name")
+                raise self._error("use the form NAME=VALUE, with only ASCII letters, digits and _ . - in the name")
             self._name, end = statement[1], statement.end()
             if statement[2]:
                 value, end = self._value(end)

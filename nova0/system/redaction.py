@@ -11,7 +11,7 @@ _NAME = re.compile(
     re.IGNORECASE,
 )
 _USER_AND_PASSWORD = re.compile(r"://[^\s/@]*+@|://[^\s/:@]*+:[^\s:]*@")
-_LABEL = re.compile(r"(?<![\w.-])(?:([\w.-]++)[\"']?[=:]|(-[\w.-]++)\s)")  # Examples are token=, "key": and --password.
+_LABEL = re.compile(r"(?<![\w.-])(?:([\w.-]++)[\"']?[=:]|(-[\w.-]++)\s)", re.ASCII)  # It finds token= and --password.
 
 
 def is_secret(name: str, value: str) -> bool:
@@ -25,10 +25,10 @@ def masked_command(words: list[str]) -> list[str]:
     """Return a command in which MASK replaces each argument that looks secret. The names of options remain."""
     masked = []
     for before, word in zip(["", *words], words, strict=False):
-        if re.fullmatch(r"-[\w.-]+", before) and _NAME.search(before) and not word.startswith("--"):
+        if re.fullmatch(r"-[\w.-]+", before, re.ASCII) and _NAME.search(before) and not word.startswith("--"):
             masked.append(MASK)
         elif is_secret("", word):
-            option = re.match(r"-[\w.-]+=", word)
+            option = re.match(r"-[\w.-]+=", word, re.ASCII)
             masked.append((option[0] if option else "") + MASK)
         else:
             masked.append(word)

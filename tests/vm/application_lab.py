@@ -1,11 +1,14 @@
 """A host with real containers, and a registry in which the tag `app` can move to new versions."""
 
 import json
+import os
+import subprocess
 from contextlib import contextmanager
 
 from tests import oci
 from tests.vm.hosts import run
 from tests.vm.mixed_lab import MixedLab
+from tests.vm.test_three_hosts import NOVA0
 
 SERVE = 'echo "version $VERSION serves $GREETING"; trap "echo stopped >>/data/stops; exit" TERM; httpd -f & wait'
 CRASH = "echo migrated >/data/file; sync; sleep 1; exit 3"
@@ -37,6 +40,14 @@ class ApplicationLab(MixedLab):
     def run(self, *words):
         """Return the finished process of a command that may fail."""
         return self._run("lab1", tuple(map(str, words)), 330, "")
+
+    def on_terminal(self, answer, *words):
+        """Run a command whose input is a terminal, type the answer, and return the command's messages."""
+        master, terminal = os.openpty()
+        with open(master, "wb", buffering=0) as keyboard, open(terminal) as stdin:
+            keyboard.write(f"{answer}\n".encode())
+            command, environment = [*self.enter(self.first), NOVA0, *words], self.environment("lab1")
+            return subprocess.run(command, stdin=stdin, env=environment, capture_output=True, text=True).stderr
 
     def json(self, *words):
         return json.loads(self.do(*words, "--json"))

@@ -108,3 +108,18 @@ def test_the_command_pulls_if_the_controller_may_not_and_names_the_data_that_it_
     assert lab.json("update", "web", "--discard-data", "--watch", 1)["outcome"] == "updated"
     assert lab.version("web") == version and "is up to date" in lab.do("update", "web")
     assert "manifest unknown" in lab.refusal("lab1", "update", "web", f"{lab.app}:missing")
+
+
+def test_a_terminal_is_asked_before_data_is_erased_and_before_the_way_back(lab):
+    version, _ = lab.push()
+    lab.do("launch", lab.app, "web")
+    lab.shell("web", "mkdir -p /data; echo precious >/data/file")
+    lab.push(CRASH)
+    assert "nothing was done" in lab.on_terminal("n", "update", "web")
+    lab.do("volume", "create", "moved", 1)  # These are the manual's steps.
+    lab.do("volume", "attach", "moved", "web", "--path", "/new")
+    lab.do("exec", "web", "--", "cp", "-a", "/data/.", "/new/")
+    for line in ("stop web", "volume detach moved web", "volume attach moved web --path /data", "start web"):
+        lab.do(*line.split())
+    assert "the previous version runs again" in lab.on_terminal("y", "update", "web")
+    assert (lab.version("web"), lab.shell("web", "cat /data/file")) == (version, "precious")

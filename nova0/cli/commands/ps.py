@@ -66,7 +66,7 @@ def _servers(args: argparse.Namespace) -> int:
     if args.updates:
         from nova0.cli.servers import applications
 
-        updates = applications.update_states(host_view.with_host_names(cloud) if args.all else cloud, found)
+        updates = applications.update_states(cloud, found)
     rows = [
         {
             "name": server["name"],

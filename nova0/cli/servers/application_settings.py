@@ -32,6 +32,8 @@ def read_env_files(args: argparse.Namespace) -> None:
             warn_user(terminal.cell(f"{path}: {warning}"))
         if names := ", ".join(found.without_value):
             warn_user(terminal.cell(f"{path}: skipped {names}: neither the file nor your environment has a value"))
+        elif not found.values:
+            warn_user(terminal.cell(f"{path} has no variables"))
         variables = found.values
     args.env = [*map("=".join, variables.items()), *(args.env or ())]
 

@@ -14,7 +14,7 @@ from nova0.cli.cloud import workflows
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure, NoCloud
 from nova0.cli.output import Progress
-from nova0.cli.servers import application_settings, platforms, servers
+from nova0.cli.servers import application_settings, host_view, platforms, servers
 from nova0.disk_image.layout import ROOT_TAR
 from nova0.objects import oci
 from nova0.oci_registry import Pull, PullFailed, Reference
@@ -65,6 +65,8 @@ def latest(
     except NoCloud:
         raise
     except Failure as refusal:
+        if server["tenant_id"] != cloud.project_id:  # Another project must not choose whom this machine contacts.
+            raise
         try:
             digest = _local_digest(cloud, reference, ":".join(login.values()) or None)
         except PullFailed as error:
@@ -91,9 +93,10 @@ def update_states(cloud: Cloud, listed: list[dict[str, Any]]) -> dict[str, tuple
     """Map the ID of each OCI container to "available", "current" or "unknown", and to the reason for "unknown"."""
     states = {}
     for server in listed:
+        viewer = cloud if server["tenant_id"] == cloud.project_id else host_view.with_host_names(cloud)
         try:
-            if application := application_settings.of_server(cloud, server["id"]):
-                states[server["id"]] = _UPDATE_STATES[latest(cloud, server, application, None, {}).is_current]
+            if application := application_settings.of_server(viewer, server["id"]):
+                states[server["id"]] = _UPDATE_STATES[latest(viewer, server, application, None, {}).is_current]
         except NoCloud:
             raise
         except Failure as failure:

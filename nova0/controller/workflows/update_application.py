@@ -34,7 +34,7 @@ from nova0.objects.states import VmState
 
 POLL_INTERVAL_S, WATCH_INTERVAL_S = 0.1, 0.5
 KEPT_SNAPSHOTS = 2  # The older one still has the working version if the update before this one has failed.
-_SNAPSHOT_FORMAT, _SNAPSHOT_NAME = "before-update-%Y%m%d-%H%M%S", re.compile(r"before-update-\d{8}-\d{6}")
+_SNAPSHOT_FORMAT, _SNAPSHOT_NAME = "before-update-%Y%m%d-%H%M%S", re.compile(r"before-update-[0-9]{8}-[0-9]{6}")
 # A user who requests one of these operations during the watch causes the program to exit.
 _STOPPING = ("stop", "reboot", "rebuild", "change_settings", "change_shares", "restore_snapshot", "restore_backup",
              "restore_plan_backup", "resize", "migrate", "shelve", "soft_delete", "evacuate")  # fmt: skip
