@@ -45,6 +45,12 @@ def test_an_application_is_configured_updated_and_rolled_back(lab, tab):
     tab.main.locator("[name=env]").fill("OLD=1\nQUOTED='<b>$a \"b\\'</b>'")
     file = {"name": "app.env", "mimeType": "text/plain", "buffer": 'DB_PASSWORD="s3cret"\r\n'.encode("utf-16")}
     tab.main.locator("[name=envFile]").set_input_files(file)
+    tab.do("Save as a profile", {"name": "app"})
+    assert lab.json("profile", "show", "app")["options"]["env"][1:] == ["QUOTED=<b>$a \"b'</b>", "DB_PASSWORD=s3cret"]
+    tab.main.locator("[name=env]").fill("")
+    for profile in ("None", "app"):
+        tab.main.locator("[name=profile]").select_option(label=profile)
+    expect(tab.main).not_to_contain_text("are not applied")
     tab.main.locator("[name=name]").fill("web")
     tab.click("Launch")
     expect(tab.status).to_have_text("Running")
