@@ -1,16 +1,20 @@
-"""Reads the image properties from a directory in the OCI image layout."""
+"""Derives the attributes of a container's image from an OCI layout, or from the result of the unpacking worker."""
 
 from __future__ import annotations
 
+import hashlib
 import json
 from pathlib import Path
 from typing import Any
 
 import msgspec
 
+from nova0.disk_image.unpacking.runner import Disk
 from nova0.objects import oci
 from nova0.objects.capabilities import CONTAINER
 
+UNPACKED_BYTES_PROPERTY = "img_unpacked_bytes"
+WARNING_PROPERTY = "img_unpack_warning"
 MAX_CONFIG_BYTES = 65535
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
@@ -27,11 +31,31 @@ def platform_of(architecture: str) -> str:
 def properties(layout: Path, name: str, architecture: str) -> dict[str, str]:
     """Return the image properties that describe the layout's first image. Raise InvalidImage."""
     try:
-        manifest = _blob(layout, json.loads((layout / "index.json").read_bytes())["manifests"][0])
+        manifest = json.loads(_blob(layout, json.loads((layout / "index.json").read_bytes())["manifests"][0]))
         config = _blob(layout, manifest["config"])
+    except (OSError, ValueError, LookupError, TypeError, RecursionError):
+        raise InvalidImage(f"{name} is not a container image, or its configuration is invalid") from None
+    return _configured(config, name, architecture)
+
+
+def unpacked_properties(disk: Disk, name: str, architecture: str) -> dict[str, str]:
+    """Return the image properties of a measured root file system or a saved image. Raise InvalidImage."""
+    found = {}
+    if disk.contents:
+        found[UNPACKED_BYTES_PROPERTY] = str(disk.contents.unpacked_bytes)
+    if disk.contents and disk.contents.warning:
+        found[WARNING_PROPERTY] = disk.contents.warning
+    if disk.saved:
+        found |= _configured(disk.config, name, architecture)
+    return found
+
+
+def _configured(data: bytes, name: str, architecture: str) -> dict[str, str]:
+    try:
+        config = json.loads(data)
         platform = f"{config['os']}/{config['architecture']}"
         process = msgspec.json.encode(msgspec.convert(config.get("config") or {}, oci.ImageConfig))
-    except (OSError, ValueError, LookupError, TypeError, RecursionError, msgspec.ValidationError):
+    except (ValueError, LookupError, TypeError, RecursionError, msgspec.ValidationError):
         raise InvalidImage(f"{name} is not a container image, or its configuration is invalid") from None
     if platform != f"linux/{platform_of(architecture)}":
         raise InvalidImage(f"{name} is for {platform!r:.40}, but the hosts need linux/{platform_of(architecture)}")
@@ -41,9 +65,10 @@ def properties(layout: Path, name: str, architecture: str) -> dict[str, str]:
         "hw_vm_mode": CONTAINER,
         "hw_architecture": architecture,
         oci.CONFIG_PROPERTY: json.dumps(json.loads(process)).replace("\x7f", "\\u007f"),
+        oci.DIGEST_PROPERTY: f"sha256:{hashlib.sha256(data).hexdigest()}",
     }
 
 
-def _blob(layout: Path, descriptor: Any) -> Any:
+def _blob(layout: Path, descriptor: Any) -> bytes:
     with open(layout / "blobs/sha256" / Path(descriptor["digest"][7:]).name, "rb") as file:
-        return json.loads(file.read(4 << 20))
+        return file.read(4 << 20)

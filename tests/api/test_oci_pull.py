@@ -63,6 +63,7 @@ def test_a_private_image_is_pulled_and_its_password_is_not_kept(cloud, pull, cap
     path = f"/image/v2/images/{answer.json()['image_id']}"
     image = cloud.demo.get(path).json()
     assert (image["status"], json.loads(image["img_oci_config"])["Cmd"]) == ("active", ["/file"])
+    assert (image["min_disk"], int(image["img_unpacked_bytes"]) >> 20) == (1, 2)
     assert "sesame" not in f"{operation} {image} {cloud.demo.get(path + '/tasks').text} {caplog.text}"
     assert not list(cloud.services.state_dir.glob("images/*.pull"))
 

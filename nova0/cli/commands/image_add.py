@@ -8,7 +8,9 @@ created only if its checksum matches and hosts can use it.
 If the download_hosts option allows the site, the controller downloads an uncompressed image itself, and continues when
 this command is interrupted. Otherwise, an interrupted run leaves nothing behind.
 
-docker://NAME[:TAG] pulls the current version of an OCI image, which later launches and rebuilds use.
+docker://NAME[:TAG] pulls the current version of an OCI image, which later launches and rebuilds use. Each image in an
+archive of `docker save`, `podman save` or skopeo becomes an OCI image that is named after its tag. If the archive has
+several images, --name with one of the tags adds only that image.
 
 --from-cloud copies the image of that name or ID with its properties, kernel and ramdisk, and verifies its checksum. If
 something cannot be copied, the command names it, and the exit code is 1.
@@ -32,7 +34,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--list", action="store_true", help="show the short names")
     parser.add_argument("--from-cloud", metavar="CLOUD", help="copy an image from this cloud of your clouds.yaml")
     parser.add_argument("--from-region", metavar="REGION", help="region of that cloud (default: as in clouds.yaml)")
-    parser.add_argument("--name", metavar="NAME", help="image name (default: the short name or the file name)")
+    parser.add_argument("--name", metavar="NAME", help="image name (default: the short name, tag or file name)")
     parser.add_argument("--sha256", metavar="SUM", help="reject the file unless it has this SHA-256 checksum")
     parser.add_argument("--user", metavar="USER", help="SSH login user of the image (default: root)")
     parser.add_argument("--registry-user", metavar="USER", help="log in to the OCI registry, and ask for the password")
@@ -76,11 +78,17 @@ def run(args: argparse.Namespace) -> int:
         if not args.arch and short_names.is_distribution(args.source):
             arch = platforms.main_architecture(cloud)
         source = adding_images.source_of(args.source, args.sha256, conf.image_mirror, arch)
-        source = replace(source, name=args.name or source.name, properties=source.properties | _properties(args))
-        image = adding_images.add(cloud, source, public=args.public, progress=progress)
+        properties = source.properties | _properties(args)
+        source = replace(source, name=args.name or source.name, is_named=bool(args.name), properties=properties)
+        images = []
+        for image in adding_images.add_each(cloud, source, public=args.public, progress=progress):
+            progress.end()
+            images.append(image)
+            if not args.json:
+                _report(args, image)
     finally:
         progress.end()
-    return _report(args, image)
+    return _report(args, images[0] | ({"also_added": images[1:]} if images[1:] else {})) if args.json else 0
 
 
 def _properties(args: argparse.Namespace) -> dict[str, str]:
@@ -127,6 +135,7 @@ def _from_cloud(args: argparse.Namespace) -> int:
 def _report(args: argparse.Namespace, image: dict[str, Any]) -> int:
     from nova0.cli.output import show_json
     from nova0.cli.servers import servers
+    from nova0.objects import oci
 
     if args.json:
         show_json(image)
@@ -134,7 +143,7 @@ def _report(args: argparse.Namespace, image: dict[str, Any]) -> int:
     user = image.get("os_admin_user") or "root"
     launch = f"nova0 launch {servers.typed(image['name'])} NAME"
     then = "nova0 vnc NAME" if image["disk_format"] == "iso" else f"nova0 ssh NAME (as {user})"
-    print(f"added the image {image['name']}: {launch}, then {then}")
+    print(f"added the image {image['name']}: {launch}" + ("" if oci.is_oci(image) else f", then {then}"))
     return 0
 
 
@@ -142,13 +151,14 @@ def _pull(args: argparse.Namespace) -> int:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.output import Progress, show_json
-    from nova0.cli.servers import applications
+    from nova0.cli.servers import adding_images, applications
 
     if given := [name for name in ("name", "sha256", "user", "uml", "public", "mirror", "arch") if vars(args)[name]]:
         raise Failure(f"--{given[0]} does not apply to docker:// images", code=2)
     progress = Progress(quiet=args.json)
     try:
         image = applications.pull(Cloud.of(args), args.source, args.registry_user, progress)
+        adding_images.warn(image, progress)
     finally:
         progress.end()
     if args.json:

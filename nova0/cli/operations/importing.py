@@ -197,7 +197,7 @@ def _unpacked(stack: ExitStack, path: Path, progress: Progress) -> Found:
     for disk in disks:
         # A container's file system needs more space than its archive.
         size = disk.virtual_size * 3 // 2 if disk.disk_format == layout.ROOT_TAR else disk.virtual_size
-        size_gb = max(hardware.disk_gb, -(-size // layout.GIB))
+        size_gb = max(hardware.disk_gb, -(-size // layout.GIB), disk.contents.min_disk_gb if disk.contents else 0)
         disk_format = "raw" if disk.disk_format == "iso" else disk.disk_format
         found.append(Found(disk=path, disk_format=disk_format, size_gb=size_gb, bases=[], unpacked=disk.file))
     properties = hardware.image_properties()
@@ -207,7 +207,7 @@ def _unpacked(stack: ExitStack, path: Path, progress: Progress) -> Found:
         memory_mb=hardware.memory_mb,
         properties=properties,
         further=found[1:],
-        notes=hardware.notes,
+        notes=hardware.notes + [disk.contents.warning for disk in disks if disk.contents and disk.contents.warning],
     )
 
 

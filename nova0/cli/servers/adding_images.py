@@ -24,16 +24,19 @@ from urllib.parse import unquote, urlsplit
 
 import requests
 
+from nova0 import oci_layout
+from nova0.cli import terminal
 from nova0.cli.cloud import workflows
 from nova0.cli.cloud.cloud import Cloud, NotFound
 from nova0.cli.failure import Failure, NoCloud
 from nova0.cli.output import Progress
-from nova0.cli.servers import image_kinds, servers
+from nova0.cli.servers import image_kinds, platforms, servers
 from nova0.cli.servers.short_names import is_distribution
 from nova0.controller.image import distributions
 from nova0.disk_image import layout
 from nova0.disk_image.unpacking import detection, runner
 from nova0.disk_image.unpacking.messages import Hardware
+from nova0.objects import oci
 from nova0.objects.architecture import X86_64
 
 BLOCK = 1 << 20
@@ -42,6 +45,7 @@ SPARE_BYTES = 256 << 20  # left free where it is fetched to: the cloud's own sto
 TIMEOUT_S = (10, 60)  # connect, read
 _SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 _ZEROES = bytes(BLOCK)
+_TAR_SUFFIX = re.compile(r"\.(tar|tgz|txz|tzst)\b", re.IGNORECASE)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -53,6 +57,7 @@ class Source:
     checksums: tuple[str, ...] = ()
     properties: dict[str, str] = field(default_factory=dict)
     min_ram_mb: int = 0
+    is_named: bool = False  # Whether the user chose the name. Otherwise a saved container image is named after its tag.
 
     @property
     def is_remote(self) -> bool:
@@ -90,10 +95,16 @@ def source_of(word: str, sha256: str | None, mirror: str | None, arch: str = X86
 
 def add(cloud: Cloud, source: Source, *, public: bool, progress: Progress) -> dict[str, Any]:
     """The image as the cloud has it then. Raises Failure, with nothing left anywhere."""
+    return next(add_each(cloud, source, public=public, progress=progress))
+
+
+def add_each(cloud: Cloud, source: Source, *, public: bool, progress: Progress) -> Iterator[dict[str, Any]]:
+    """Add and yield each image of the source. Only an archive of container images has several. Raise Failure."""
     if not source.name:
         raise Failure(f"{source.place} has no file name: use --name", code=2)
-    refuse_taken(cloud, source.name)
-    body = {
+    if source.is_named or not _TAR_SUFFIX.search(source.place):
+        refuse_taken(cloud, source.name)
+    body: dict[str, Any] = {
         "name": source.name,
         "container_format": "bare",
         "min_ram": source.min_ram_mb,
@@ -101,24 +112,67 @@ def add(cloud: Cloud, source: Source, *, public: bool, progress: Progress) -> di
         **source.properties,
     }
     if _controller_may_download(cloud, source) and (image := _import_on_controller(cloud, source, body, progress)):
-        return image
-    with ending_by_signals(), _opened(source, progress) as offered, ExitStack() as stack:
-        data, detected = prepare(stack, offered, source.place, progress)
-        with _new_image(cloud, detected | body) as image_id:
-            return upload(cloud, image_id, data, progress)
+        yield image
+        return
+    architecture = source.properties.get("architecture") or platforms.main_architecture(cloud)
+    platform, names = f"linux/{oci_layout.platform_of(architecture)}", [source.name if source.is_named else ""]
+    with ending_by_signals(), _opened(source, progress) as offered:
+        while names:
+            with ExitStack() as stack:
+                name = names.pop(0)
+                [disk], hardware = unpack(stack, offered, source.place, progress, platform=platform, image_name=name)
+                attributes = hardware.image_properties() | _attributes(disk, source.place, architecture) | body
+                if disk.saved:
+                    if source.properties.keys() - {"architecture"}:
+                        raise Failure("--user and --uml do not apply to a saved container image", code=2)
+                    attributes |= {"name": name or disk.saved.tag or source.name, "container_format": oci.ARCHIVE}
+                    names += disk.saved.others
+                for one in (attributes["name"], *names):
+                    refuse_taken(cloud, one)
+                warn(attributes, progress)
+                with _new_image(cloud, attributes) as image_id:
+                    image = upload(cloud, image_id, disk.file, progress)
+            yield image
 
 
 def prepare(stack: ExitStack, file: BinaryIO, place: str, progress: Progress) -> tuple[BinaryIO, dict[str, Any]]:
     """Return the only disk in a file, and the image attributes that describe it. Raise Failure."""
     [disk], hardware = unpack(stack, file, place, progress)
+    return disk.file, hardware.image_properties() | _attributes(disk, place)
+
+
+def add_pulled(cloud: Cloud, archive: BinaryIO, attributes: dict[str, Any], progress: Progress) -> dict[str, Any]:
+    """Measure and upload the OCI archive of a pull, and return the new image. Raise Failure."""
+    with ExitStack() as stack:
+        [disk], _ = unpack(stack, archive, attributes["name"], progress, measure_only=True)
+    with _new_image(cloud, attributes | _attributes(disk, attributes["name"])) as image_id:
+        return upload(cloud, image_id, archive, progress)
+
+
+def warn(image: dict[str, Any], progress: Progress) -> None:
+    """Print which files of an image a host will skip or change, if there are any."""
+    if warning := image.get(oci_layout.WARNING_PROPERTY):
+        progress.end()
+        terminal.complain(f"warning: {terminal.cell(warning)}")
+
+
+def _attributes(disk: runner.Disk, place: str, architecture: str = "") -> dict[str, Any]:
     min_disk = 0 if disk.disk_format == "iso" else -(-disk.virtual_size // layout.GIB)
-    return disk.file, {"disk_format": disk.disk_format, "min_disk": min_disk, **hardware.image_properties()}
+    try:
+        properties = oci_layout.unpacked_properties(disk, place, architecture)
+    except oci_layout.InvalidImage as error:
+        raise Failure(str(error)) from None
+    min_disk = disk.contents.min_disk_gb if disk.contents else min_disk
+    return {"disk_format": disk.disk_format, "min_disk": min_disk, **properties}
 
 
 def unpack(
-    stack: ExitStack, file: BinaryIO, place: str, progress: Progress, *, single_disk: bool = True
+    stack: ExitStack, file: BinaryIO, place: str, progress: Progress, **options: Any
 ) -> tuple[list[runner.Disk], Hardware]:
-    """Return the disks in the file from this path or URL. They exist until `stack` closes. Raise Failure."""
+    """Return the disks in the file from this path or URL. They exist until `stack` closes. Raise Failure.
+
+    `options` are those of `runner.unpack`.
+    """
     scratch = scratch_directory() or tempfile.gettempdir()
 
     def watch(used: int) -> None:
@@ -142,7 +196,7 @@ def unpack(
             max_bytes=limit,
             watch=watch,
             directory=directory,
-            single_disk=single_disk,
+            **options,
         )
     except layout.BadFormat as error:
         raise Failure(str(error)) from error

@@ -15,11 +15,12 @@ from contextlib import closing, contextmanager, nullcontext
 from functools import partial
 from itertools import chain
 from pathlib import Path
-from typing import IO, Any, NamedTuple, Protocol
+from typing import IO, Any, BinaryIO, NamedTuple, Protocol, cast
 
 import msgspec
 from oslo_config import cfg
 
+from nova0 import oci_layout
 from nova0.config import CONF, declare
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import new_id, now
@@ -34,7 +35,8 @@ from nova0.controller.image.stores.http import HttpStore
 from nova0.controller.quota import images as quota
 from nova0.controller.services import Services
 from nova0.disk_image import layout
-from nova0.disk_image.unpacking import detection
+from nova0.disk_image.unpacking import detection, runner
+from nova0.objects import oci
 from nova0.oci_registry import SCHEME
 from nova0.system.threads import offload
 
@@ -187,6 +189,7 @@ class Transfer:
         self._image, self._task_id, self._wanted, self._lock = image, task_id, wanted, lock
         self._digest = wanted.digest
         self._properties: dict[str, str] = {}
+        self._disk: runner.Disk | None = None  # This is the result of the unpacking worker.
         self._foreign: ForeignImage | None = None
         self._deadline = time.monotonic() + CONF.image.import_timeout_s
         is_staged = not (wanted.url or wanted.is_copy or wanted.unpack_name)  # then it counts by its size
@@ -288,12 +291,14 @@ class Transfer:
         if not storage.staged(self._state_dir, image.id).exists():
             raise ImportFailed("the staged data is not on this controller; stage it again")
         with unpacking.unpacked(services, image, self._wanted.unpack_name, self._report) as (disk, self._properties):
-            self._format = disk.disk_format
+            self._format, self._disk = disk.disk_format, disk
             yield from self._counted(disk.file)
 
     @contextmanager
     def _pulled(self, url: str) -> Iterator[tuple[Iterator[bytes], int | None]]:
-        with oci_pull.pulled(self._services, self._image, url, self._report) as (archive, self._properties):
+        with oci_pull.pulled(self._services, self._image, url, self._report) as (archive, properties):
+            self._disk = unpacking.measured(self._services, self._image, cast(BinaryIO, archive), self._report)
+            self._properties = properties | oci_layout.unpacked_properties(self._disk, "", "")
             yield from self._counted(archive)
 
     def _counted(self, file: IO[bytes]) -> Iterator[tuple[Iterator[bytes], int]]:
@@ -323,6 +328,10 @@ class Transfer:
         if self._wanted.detect_format or self._wanted.unpack_name:
             size = 0 if self._format == "iso" else received.virtual_size or received.size
             detected = {"disk_format": self._format, "min_disk": max(self._image.min_disk, -(-size // layout.GIB))}
+        if self._disk and self._disk.contents:
+            detected["min_disk"] = max(self._image.min_disk, self._disk.contents.min_disk_gb)
+        if self._disk and self._disk.saved:
+            detected["container_format"] = oci.ARCHIVE
 
         def closure() -> None:
             location = self._wanted.url if HttpStore.name in received.stores else None

@@ -12,6 +12,7 @@ from functools import partial
 from typing import Any
 
 from nova0.disk_image.layout import BadFormat
+from nova0.disk_image.unpacking.usage import Usage
 from nova0.disk_image.unpacking.workspace import BLOCK, Layer, Workspace
 
 MAX_MEMBERS = 5_000_000
@@ -25,6 +26,8 @@ class Listing:
 
     files: dict[str, tuple[int, Callable[[], Any]]] = field(default_factory=dict)
     root: str | None = None
+    links: dict[str, str] = field(default_factory=dict)  # It maps each link to its target.
+    usage: Usage = field(default_factory=Usage)
 
     def head(self, name: str) -> bytes:
         """Return up to 1 MiB of a file, or nothing if the file is missing."""
@@ -58,6 +61,9 @@ def list_tar(space: Workspace, layer: Layer) -> Listing:
             target = posixpath.normpath(posixpath.join(posixpath.dirname(name), member.linkname))
             if target.split("/")[0] in ("", "..") or not outward_links.isdisjoint([*_parents(target), target]):
                 outward_links.add(name)
+        if (member.issym() or member.islnk()) and name.count("/") < MAX_DEPTH:
+            listing.links[name] = target if member.issym() else posixpath.normpath(member.linkname)
+        listing.usage.add_member(name, member, keeps_holes=True)
         paths.update([*_parents(name), name][:MAX_DEPTH])
         if member.isreg() and name.count("/") < MAX_DEPTH:
             listing.files[name] = member.size, partial(archive.extractfile, member)
@@ -72,7 +78,7 @@ def list_tar(space: Workspace, layer: Layer) -> Listing:
     return listing
 
 
-def subtree(space: Workspace, layer: Layer, root: str) -> Layer:
+def subtree(space: Workspace, layer: Layer, root: str) -> tuple[Layer, Usage]:
     """Return a tar archive of one directory's contents, with their owners, hard links and extended attributes."""
 
     def moved(name: str) -> str:
@@ -80,7 +86,7 @@ def subtree(space: Workspace, layer: Layer, root: str) -> Layer:
         return "." + path.removeprefix(root) if f"{path}/".startswith(f"{root}/") else ""
 
     layer.complete()
-    source, result = tarfile.TarFile(fileobj=layer), space.new(layer.label)
+    source, result, usage = tarfile.TarFile(fileobj=layer), space.new(layer.label), Usage()
     with io.BufferedWriter(Layer(result.fileno(), ""), BLOCK) as file, tarfile.open(fileobj=file, mode="w") as target:
         for member in _members(source, layer):
             if not (name := moved(member.name)):
@@ -91,12 +97,13 @@ def subtree(space: Workspace, layer: Layer, root: str) -> Layer:
                 if not member.linkname:
                     raise _escapes(layer, member.name)
             space.check_size(target.offset + member.size)
+            usage.add_member(posixpath.normpath(name), member, keeps_holes=False)
             member.name, member.type = name, tarfile.REGTYPE if data else member.type  # A sparse file is expanded.
             stale = ("path", "linkpath", "size", "GNU.sparse.")
             member.pax_headers = {key: text for key, text in member.pax_headers.items() if not key.startswith(stale)}
             target.addfile(member, data)
             target.members.clear()  # type: ignore[attr-defined]
-    return result
+    return result, usage
 
 
 def checked_path(layer: Layer, name: str) -> str:

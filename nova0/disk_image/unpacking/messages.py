@@ -8,6 +8,9 @@ from msgspec import Meta, Struct
 
 MAX_DISKS = 16
 MAX_NOTES, MAX_NOTE_BYTES = 32, 400
+MAX_IMAGES, MAX_JSON_BYTES = 64, 4 << 20
+NAME_PATTERN = r"\A[A-Za-z0-9][A-Za-z0-9._:/@-]{0,254}\Z"
+_Name = Annotated[str, Meta(pattern=NAME_PATTERN)]
 Property = Literal[
     "hw_firmware_type", "hw_machine_type", "hw_disk_bus", "hw_vif_model", "os_secure_boot", "os_type", "hw_vm_mode"
 ]
@@ -21,6 +24,9 @@ class Job(Struct, kw_only=True):
     max_bytes: int
     single_disk: bool
     for_tenant: bool
+    platform: str = ""  # A saved container image is accepted only for this platform, such as linux/amd64.
+    image_name: str = ""  # It selects one of several saved images.
+    measure_only: bool = False  # Whether the source is the OCI archive of a pull, which needs no conversion.
 
 
 class Hardware(Struct, kw_only=True):
@@ -36,8 +42,26 @@ class Hardware(Struct, kw_only=True):
         return {str(name): value for name, value in self.properties.items()}
 
 
+class Contents(Struct, kw_only=True, frozen=True):
+    """Describes the files of a container's image after a host has unpacked them."""
+
+    unpacked_bytes: Annotated[int, Meta(ge=0)]
+    min_disk_gb: Annotated[int, Meta(ge=1, lt=1 << 31)]
+    warning: Annotated[str, Meta(max_length=1000)]  # It names the files that a host skips or changes.
+
+
+class Saved(Struct, kw_only=True):
+    """Describes the image that was taken from an archive of container images."""
+
+    config: int  # This is the descriptor of a file with the image configuration.
+    tag: Annotated[str, Meta(pattern=rf"\A\Z|{NAME_PATTERN}")]
+    others: Annotated[list[_Name], Meta(max_length=MAX_IMAGES)]  # These names select the archive's other images.
+
+
 class Answer(Struct, kw_only=True):
     refusal: str = ""
     is_too_large: bool = False
     disks: list[tuple[int, str]] = []  # Each disk has a file descriptor and a format. The boot disk is the first.
     hardware: Hardware | None = None
+    contents: Contents | None = None
+    saved: Saved | None = None

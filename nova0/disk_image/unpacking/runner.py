@@ -9,7 +9,7 @@ import sys
 import tempfile
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import BinaryIO
 
@@ -18,7 +18,7 @@ import msgspec
 from nova0.disk_image import inspection, layout
 from nova0.disk_image.layout import BadFormat
 from nova0.disk_image.unpacking import detection
-from nova0.disk_image.unpacking.messages import MAX_DISKS, Answer, Hardware, Job
+from nova0.disk_image.unpacking.messages import MAX_DISKS, MAX_JSON_BYTES, Answer, Contents, Hardware, Job, Saved
 
 MAX_UNPACKED_BYTES = 64 << 30
 MAX_GROWTH = 10  # A large file may exceed MAX_UNPACKED_BYTES, up to this multiple of its own size.
@@ -37,6 +37,9 @@ class Disk:
     file: BinaryIO
     disk_format: str  # It is qcow2, raw, iso or root-tar.
     virtual_size: int
+    contents: Contents | None = None  # Only the image of a container has this.
+    saved: Saved | None = None  # If this is set, the file is an OCI archive, and `config` is its image configuration.
+    config: bytes = b""
 
 
 def size_limit(packed_bytes: int) -> int:
@@ -54,11 +57,15 @@ def unpack(
     directory: Path | None = None,
     single_disk: bool = True,
     for_tenant: bool = False,
+    platform: str = "",
+    image_name: str = "",
+    measure_only: bool = False,
 ) -> tuple[list[Disk], Hardware]:
     """Return a file's inspected disks, which exist until `stack` closes. Raise BadFormat with a message about `name`.
 
     `watch` regularly receives the bytes that are used in `scratch`, and can raise an exception to stop the work.
-    `directory` has the disks of an OVF file. With `for_tenant`, no converter runs unless it can be confined.
+    `directory` has the disks of an OVF file. With `for_tenant`, no converter runs unless it can be confined. `Job`
+    describes the remaining options.
     """
     name, files = _printable(name), {file.fileno(): file}
     if (kind := detection.identify(file.fileno())) in detection.READY:
@@ -74,6 +81,9 @@ def unpack(
             max_bytes=max_bytes,
             single_disk=single_disk,
             for_tenant=for_tenant,
+            platform=platform,
+            image_name=_printable(image_name),
+            measure_only=measure_only,
         )
         answer = _run(job, watch)
     if answer.is_too_large:
@@ -81,7 +91,10 @@ def unpack(
         raise TooLarge(f"{name} unpacks to more than the image size limit of {limit}")
     if answer.refusal:
         raise BadFormat(_printable(answer.refusal))
-    return [_inspected(files[number], kind, name) for number, kind in answer.disks], answer.hardware or Hardware()
+    config = os.pread(files[answer.saved.config].fileno(), MAX_JSON_BYTES, 0) if answer.saved else b""
+    disks = [_inspected(files[number], kind, name) for number, kind in answer.disks]
+    disks[0] = replace(disks[0], contents=answer.contents, saved=answer.saved, config=config)
+    return disks, answer.hardware or Hardware()
 
 
 def _run(job: Job, watch: Callable[[int], None]) -> Answer:

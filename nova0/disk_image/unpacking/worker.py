@@ -20,8 +20,17 @@ import msgspec
 
 from nova0.disk_image import layout
 from nova0.disk_image.layout import BadFormat
-from nova0.disk_image.unpacking import archives, compression, confinement, containers, conversion, detection, ovf
-from nova0.disk_image.unpacking.messages import MAX_DISKS, MAX_NOTES, Answer, Hardware, Job
+from nova0.disk_image.unpacking import (
+    archives,
+    compression,
+    confinement,
+    containers,
+    conversion,
+    detection,
+    ovf,
+    saved_images,
+)
+from nova0.disk_image.unpacking.messages import MAX_DISKS, MAX_NOTES, Answer, Contents, Hardware, Job, Saved
 from nova0.disk_image.unpacking.workspace import BLOCK, Layer, ProgramFailed, TooLarge, Workspace, blocks_of
 
 MAX_LAYERS = 6
@@ -34,7 +43,16 @@ _REFUSALS = {
     "qed": "is a qed disk: convert it with `qemu-img convert -O qcow2` first",
     "ploop": "is a ploop disk: convert it with `qemu-img convert -O qcow2` first",
 }
-_ARCHIVE_ERRORS = (tarfile.TarError, zipfile.BadZipFile, zlib.error, lzma.LZMAError, EOFError, ValueError)
+_ARCHIVE_ERRORS = (
+    tarfile.TarError,
+    zipfile.BadZipFile,
+    zlib.error,
+    lzma.LZMAError,
+    EOFError,
+    ValueError,
+    msgspec.DecodeError,
+    RecursionError,
+)
 Disks = list[tuple[int, str]]
 
 
@@ -42,6 +60,8 @@ class Unpacker:
     def __init__(self, space: Workspace) -> None:
         self._space, self._depth, self._has_ovf = space, 0, False
         self.hardware = Hardware()
+        self.contents: Contents | None = None
+        self.saved: Saved | None = None
 
     def unpack(self, layer: Layer) -> Disks:
         """Return the disks in a file, and release the file unless it is one of them."""
@@ -99,8 +119,16 @@ class Unpacker:
         self.hardware.notes += containers.incus_notes(listing.head("backup/index.yaml"))
         del self.hardware.notes[MAX_NOTES:]
         if listing.root is not None:
-            root = archives.subtree(self._space, layer, listing.root) if listing.root else layer
+            root, usage = archives.subtree(self._space, layer, listing.root) if listing.root else (layer, listing.usage)
+            self.contents = usage.contents()
             return [(root.fileno(), layout.ROOT_TAR)]
+        if (directory := saved_images.directory_of(listing)) is not None:
+            archive = saved_images.SavedArchive(self._space, layer.label, listing, directory)
+            if self._space.job.measure_only:
+                self.contents = archive.measure()
+            else:
+                layer, self.contents, self.saved = archive.convert()
+            return [(layer.fileno(), layout.ROOT_TAR)]
         name = _choose(layer, listing)
         if name.lower().endswith(".ovf"):
             directory = posixpath.dirname(name)
@@ -159,6 +187,8 @@ def _choose(layer: Layer, listing: archives.Listing) -> str:
             f"{layer.label} is an Incus export without a disk or a root file system: export an instance, without "
             "--optimized-storage"
         )
+    if any(name.endswith("/layer.tar") for name in names):
+        raise BadFormat(f"{layer.label} is a Docker image without manifest.json: `docker load` it, and save it again")
     found = [name for name in names if name.lower().endswith(".ovf")]
     found = found or [name for name in names if detection.SUFFIXES.search(name[-20:])]
     if not found and "metadata.yaml" in names:
@@ -175,7 +205,8 @@ def _answer(job: Job) -> Answer:
         codecs.lookup(name)  # The confined process may be unable to import modules.
     try:
         unpacker = Unpacker(Workspace(job, confinement.enter(job)))
-        return Answer(disks=unpacker.unpack(Layer(job.source, job.name)), hardware=unpacker.hardware)
+        disks = unpacker.unpack(Layer(job.source, job.name))
+        return Answer(disks=disks, hardware=unpacker.hardware, contents=unpacker.contents, saved=unpacker.saved)
     except BadFormat as error:
         return Answer(refusal=str(error)[:2000].encode(errors="replace").decode())
     except MemoryError:
