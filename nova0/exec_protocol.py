@@ -10,6 +10,7 @@ from typing import Annotated
 import msgspec
 
 MAX_FRAME_BYTES = 1 << 18
+LOGIN_VARIABLES = r"\A(TERM|LANG|LC_[A-Z]{1,20})\Z"  # Debian's ssh sends these.
 _HEADER = struct.Struct(">BI")
 
 
@@ -22,10 +23,24 @@ class Channel(IntEnum):
     EXIT = 5  # The last frame has the exit status as one byte.
 
 
-class Start(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class Login(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """Requests a session in a system container that behaves like one of SSH."""
+
+    user: Annotated[str, msgspec.Meta(pattern=r"\A[^-:\s\x00][^:\n\x00]{0,255}\Z")]
+    env: Annotated[
+        dict[
+            Annotated[str, msgspec.Meta(pattern=LOGIN_VARIABLES)],
+            Annotated[str, msgspec.Meta(pattern=r"\A[ -~]{0,255}\Z")],
+        ],
+        msgspec.Meta(max_length=32),
+    ] = {}
+
+
+class Start(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     command: Annotated[list[str], msgspec.Meta(min_length=1)]
     terminal: bool = False
     as_root: bool = False  # Otherwise the program runs as the image's user.
+    login: Login | None = None  # With it, the user's shell parses the joined command. An empty one is a login shell.
 
 
 def frame(channel: Channel, data: bytes = b"") -> bytes:

@@ -1,7 +1,8 @@
 """Run a program on a server, and exit with its status.
 
 Unlike with `nova0 ssh`, the guest's shell does not interpret the arguments. Options for nova0 go before SERVER. The
-command waits for a guest that is still booting. With --json, it prints the exit status and the output at the end.
+command connects like `nova0 shell`, so a container needs no SSH server. With --json, it prints the exit status and the
+output at the end.
 
 Example:
     $ nova0 exec web -- touch 'my file'

@@ -1,7 +1,8 @@
 """Open a shell on a server.
 
-The command connects like `nova0 ssh`, and waits for a guest that is still booting. With --json, it prints the ssh
-command line instead of running it.
+A container is entered through its host, and needs no SSH server, network or password. For other servers, and with
+--identity, the command connects like `nova0 ssh`. It waits for a guest that is still booting. With --json, it prints
+the ssh command line instead of running it.
 
 Example:
     $ nova0 shell web
@@ -23,7 +24,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.output import show_json
     from nova0.cli.servers import secure_shell
 
-    command = secure_shell.command_line(args, args.name)
+    command = secure_shell.command_line(args, args.name, prefers_ssh=args.json)
     if not args.json:
         secure_shell.become(command)
     show_json({"command": command})

@@ -31,4 +31,4 @@ def run(args: argparse.Namespace) -> int:
         from nova0.cli import compat
 
         compat.warn_tunnel()
-    secure_shell.become([*secure_shell.command_line(args, args.name), *args.remote])
+    secure_shell.become([*secure_shell.command_line(args, args.name, prefers_ssh=True), *args.remote])

@@ -1,9 +1,10 @@
-"""Replaces ssh for an OCI container: this program runs a command there through the API."""
+"""Replaces ssh for a container: this program runs a command there through the API."""
 
 from __future__ import annotations
 
 import argparse
 import os
+import re
 import shlex
 import signal
 import struct
@@ -20,7 +21,7 @@ from nova0.cli import terminal
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
 from nova0.cli.servers import tunnel
-from nova0.exec_protocol import Channel, Start, frame, frames
+from nova0.exec_protocol import LOGIN_VARIABLES, Channel, Login, Start, frame, frames
 from nova0.relay import End
 
 
@@ -63,18 +64,29 @@ def _start_for(line: str, wants_terminal: bool, as_root: bool) -> Start:
     return Start(["/bin/sh", "-c", line], wants_terminal, as_root)
 
 
+def _login_for(line: str, wants_terminal: bool, user: str) -> Start:
+    has_terminal = wants_terminal if line else os.isatty(0)
+    env = {
+        name: value
+        for name, value in os.environ.items()
+        if re.match(LOGIN_VARIABLES, name) and re.fullmatch(r"[ -~]{0,255}", value) and (has_terminal or name != "TERM")
+    }
+    return Start([line], has_terminal, login=Login(user, env))
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(prog="nova0 exec")
     parser.add_argument("--state", type=Path)
     parser.add_argument("--root", action="store_true")
+    parser.add_argument("--login")
     parser.add_argument("-t", action="store_true")
     parser.add_argument("server_id")
     parser.add_argument("words", nargs=argparse.REMAINDER)
     args = parser.parse_args()
+    line = " ".join(args.words)
+    start = _login_for(line, args.t, args.login) if args.login else _start_for(line, args.t, args.root)
     try:
-        return run(
-            Cloud.named(state_path=args.state), args.server_id, _start_for(" ".join(args.words), args.t, args.root)
-        )
+        return run(Cloud.named(state_path=args.state), args.server_id, start)
     except Failure as failure:
         terminal.complain(failure.message)
         return 255

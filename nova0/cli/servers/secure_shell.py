@@ -27,6 +27,7 @@ from nova0.cli.machine.person import caller
 from nova0.cli.output import Passing, Progress
 from nova0.cli.servers import file_copy, host_view, launching, servers
 from nova0.objects import oci
+from nova0.objects.capabilities import CONTAINER, vm_mode
 
 BOOT_TIMEOUT_S = 300.0
 READY_GRACE_S = 10.0  # After its login prompt, a guest gets this long to start its SSH server.
@@ -61,8 +62,11 @@ def runner(args: argparse.Namespace, name: str) -> file_copy.Run:
     return run
 
 
-def command_line(args: argparse.Namespace, name: str) -> list[str]:
-    """Wait for the server to boot, and return ssh or an equivalent command that logs in to it. Raise Failure."""
+def command_line(args: argparse.Namespace, name: str, *, prefers_ssh: bool = False) -> list[str]:
+    """Wait for the server to boot, and return ssh or an equivalent command that logs in to it. Raise Failure.
+
+    A system container is entered through its host, unless `prefers_ssh` or a key is given, or the cloud cannot do that.
+    """
     state_path = settings.folder(args)
     cloud = Cloud.named(state_path=state_path)
     server, progress = servers.find(cloud, name), Progress(quiet=not sys.stderr.isatty())
@@ -73,8 +77,13 @@ def command_line(args: argparse.Namespace, name: str) -> list[str]:
             progress.end()
     if server["status"] in _RUNS and servers.is_pretended(cloud, server["id"]):
         raise Failure(f"{server['name']} is simulated (its host uses the fake driver), so you cannot log in to it")
-    is_application = oci.is_oci(servers.image_properties(cloud, server["id"]))
-    if not servers.addresses(server) and not is_application:
+    properties = servers.image_properties(cloud, server["id"])
+    is_application = oci.is_oci(properties)
+    may_enter = vm_mode(properties) == CONTAINER and not (is_application or prefers_ssh or args.identity)
+    program = [sys.executable, "-P", "-c", _CONTAINER_EXEC, f"--state={state_path}"]
+    if may_enter and server["status"] in _RUNS and _can_enter(cloud, server["id"]):
+        return [*program, f"--login={args.user or _user(cloud, server)}", server["id"]]
+    if not servers.addresses(server) and not is_application and not (may_enter and server["status"] not in _RUNS):
         raise Failure(f"{server['name']} has no address: `nova0 log {servers.typed(server['name'])}` shows its console")
     if server["status"] not in _RUNS:
         runs_again = f"start {servers.typed(server['name'])}` starts it"
@@ -85,7 +94,6 @@ def command_line(args: argparse.Namespace, name: str) -> list[str]:
             raise Failure(
                 "an OCI container needs no key, and runs programs as its own user or with --user root", code=2
             )
-        program = [sys.executable, "-P", "-c", _CONTAINER_EXEC, f"--state={state_path}"]
         return [*program, *["--root"] * bool(args.user), server["id"]]
     if shutil.which("ssh") is None:
         raise Failure("ssh was not found: install openssh-client")
@@ -100,6 +108,14 @@ def command_line(args: argparse.Namespace, name: str) -> list[str]:
     user = args.user or _user(cloud, server)
     _wait_for_guest(cloud, server)
     return ["ssh", *command, "-l", user, server["id"]]
+
+
+def _can_enter(cloud: Cloud, server_id: str) -> bool:
+    try:
+        cloud.ask("GET", "nova0", f"/servers/{server_id}/shell")
+    except Failure:  # The controller or the host is too old, the server is in a cell, or the role allows only SSH.
+        return False
+    return True
 
 
 def _wait_for_guest(cloud: Cloud, server: dict[str, Any]) -> None:

@@ -37,8 +37,20 @@ def open_tunnel(request: Request, server_id: str, port: str) -> Answer:
 
 @route("GET", "/exec/<server_id>", needs="member", success=101, raw=True, also=(409, 426, 429, 501), returns=None)
 def open_exec(request: Request, server_id: str) -> Answer:
-    """Run a program in an OCI container. The WebSocket carries the frames of nova0.exec_protocol."""
+    """Run a program in a container. The WebSocket carries the frames of nova0.exec_protocol."""
     return _upgrade(request, server_id, lambda: access.execute(request.services, server_id, request.context))
+
+
+@route("GET", "/servers/<server_id>/shell", needs="member", success=204, also=(409, 501), returns=None)
+def check_shell(request: Request, server_id: str) -> None:
+    """Succeed if the server is a container that can be entered without SSH."""
+    access.check_executable(request.services, server_id, request.context)
+
+
+@route("POST", "/servers/<server_id>/shell", needs="member", also=(409, 501), returns={"url": str})
+def create_shell(request: Request, server_id: str) -> dict[str, str]:
+    """Return a console URL whose WebSocket carries the same frames as that of /exec."""
+    return {"url": access.shell_address(request.services, server_id, request.context)}
 
 
 def _upgrade(request: Request, server_id: str, connect: Callable[[], End]) -> Answer:

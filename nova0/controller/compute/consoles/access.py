@@ -14,15 +14,17 @@ from oslo_config import cfg
 from nova0.config import CONF, declare
 from nova0.controller.compute.console import HostDoesNotAnswer
 from nova0.controller.compute.consoles import tokens
+from nova0.controller.conductor import instance_actions
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.errors import ApiError, BadRequest, Conflict, NotFound, Unimplemented
 from nova0.controller.hooks import Hook
 from nova0.controller.servers import driver_support, instances, preconditions
 from nova0.controller.services import Services
 from nova0.mesh.errors import MeshError
 from nova0.objects import oci
-from nova0.objects.capabilities import Operation
+from nova0.objects.capabilities import CONTAINER, Operation, vm_mode
 from nova0.objects.errors import DriverError, InstanceNotFound, NotRunning, NotSupported, TooManyConsoles
 from nova0.objects.states import ConsoleKind, TaskState
 from nova0.relay import End
@@ -33,10 +35,12 @@ LOG = logging.getLogger(__name__)
 
 PAGE, WEBSOCKET = "/nova0/v1/console/vnc.html", "/nova0/v1/console/websocket"
 TYPES = {ConsoleKind.VNC: "novnc", ConsoleKind.SERIAL: "serial"}  # as the API names them
+EXEC_ACTION = "exec"
 TAKEN_WITHIN_S = 60.0  # while a piece waits for the host, nobody sees that its viewer has gone
 _PNG = b"\x89PNG\r\n\x1a\n"
 _NO_NAME = re.compile(r"\[.*\]|[0-9]+(\.[0-9]+){3}|localhost")  # what nobody's name server leads elsewhere
 _NOTHING = "Accepted for compatibility with Nova, but ignored:"
+_NO_EXEC_IN_CELL = "Programs cannot be run in a container in a cell. `nova0 console` opens its console."
 _NO_PORT = f"{_NOTHING} guest VNC consoles do not listen on TCP ports."
 _NO_PROXY = f"{_NOTHING} consoles are served on the API port."
 _NO_XVP = f"{_NOTHING} xvpvnc consoles are not supported."
@@ -104,7 +108,14 @@ def address(services: Services, uuid: str, context: RequestContext, protocol: st
     with _asking(row, context.is_admin) as host:
         if kind not in services.guests.console_kinds(host, uuid):
             raise BadRequest(f"Unavailable console type {wanted}: this server was created without one.")
-    return _url(services, services.store.write(lambda: tokens.add(_ready(uuid, context).uuid, kind)), kind)
+    return _url(services, services.store.write(lambda: _add_token(uuid, context, kind)), kind)
+
+
+def _add_token(uuid: str, context: RequestContext, kind: ConsoleKind) -> str:
+    row = _ready(uuid, context)
+    if kind is ConsoleKind.EXEC or oci.is_oci(row.spec.image_properties):  # Such a console is a shell without a login.
+        instance_actions.record_action(EXEC_ACTION, row.uuid, context, finished=True)
+    return tokens.add(row.uuid, kind)
 
 
 def new_url(services: Services, uuid: str, wanted: str) -> str:
@@ -121,7 +132,7 @@ def _kind(wanted: str) -> ConsoleKind:
 
 
 def _url(services: Services, token: str, kind: ConsoleKind) -> str:
-    if kind is ConsoleKind.SERIAL:
+    if kind is not ConsoleKind.VNC:
         return f"{CONF.serial_console.base_url or 'ws' + services.url(WEBSOCKET).removeprefix('http')}?token={token}"
     page = CONF.vnc.novncproxy_base_url or services.url(PAGE)
     path = urlsplit(urljoin(page, "websocket")).path.lstrip("/")  # as noVNC's own pages take it
@@ -133,24 +144,50 @@ def connect(services: Services, token: str, client: str) -> tuple[End, tokens.Co
     row, server = services.store.read(lambda: tokens.check(token, client))  # a stranger has nothing written
     kind = ConsoleKind(row.kind)
     if not _is_enabled(kind):
-        raise Unimplemented(f"Unavailable console type {TYPES[kind]}.")
+        raise Unimplemented(f"Unavailable console type {TYPES.get(kind, kind)}.")
     if not row.client or CONF.consoleauth.one_use:
         row, server = services.store.write(lambda: tokens.use(token, client))
+    if server.cell and kind is ConsoleKind.EXEC:
+        raise Unimplemented(_NO_EXEC_IN_CELL)
     if server.cell:
         return _Guest(OPEN_IN_CELL.one(services, server, kind, TYPES[kind]), server.uuid), row
     with _asking(server, is_admin=False) as host:
         return _Guest(services.guests.console(host, server.uuid, kind, server.project_id), server.uuid), row
 
 
-def execute(services: Services, uuid: str, context: RequestContext) -> End:
-    """Open a session in which a client runs one program in an OCI container. Raise ApiError."""
+def check_executable(services: Services, uuid: str, context: RequestContext) -> InstanceRow:
+    """Return a container in which its host can run programs. Raise ApiError for any other server."""
     if services.store.read(lambda: instances.get(uuid, context, in_cell=True).cell):
-        raise Unimplemented("Programs cannot be run in a container in a cell. `nova0 console` opens a shell there.")
+        raise Unimplemented(_NO_EXEC_IN_CELL)
     row = services.store.read(lambda: _ready(uuid, context))
-    if not oci.is_oci(row.spec.image_properties):
-        raise Conflict(f"Instance {uuid} is not an OCI container. Use SSH.")
+    if oci.is_oci(row.spec.image_properties):
+        return row
+    if vm_mode(row.spec.image_properties) != CONTAINER:
+        raise Conflict(f"Instance {uuid} is not a container. Use SSH.")
+    if not _is_enabled(ConsoleKind.EXEC):
+        raise Unimplemented("Shells in system containers are disabled in this cloud (serial_console.enabled). Use SSH.")
     with _asking(row, context.is_admin) as host:
-        return _Guest(services.guests.console(host, uuid, ConsoleKind.EXEC, row.project_id), uuid)
+        if ConsoleKind.EXEC not in services.guests.console_kinds(host, uuid):
+            raise Unimplemented(f"The host of instance {uuid} cannot enter system containers. Upgrade it, or use SSH.")
+    return row
+
+
+def execute(services: Services, uuid: str, context: RequestContext) -> End:
+    """Open a session in which a client runs one program in a container, and record the action. Raise ApiError."""
+    row = check_executable(services, uuid, context)
+    try:
+        services.store.write(lambda: instance_actions.record_action(EXEC_ACTION, uuid, context, finished=True))
+    except StoreUnavailable:  # A user may need the session to free the disk.
+        LOG.warning("user %s enters server %s, which the database cannot record", context.user_id, uuid)
+    with _asking(row, context.is_admin) as host:
+        end = services.guests.console(host, uuid, ConsoleKind.EXEC, row.project_id)
+    return _Guest(end, uuid, has_input_timeout=False)  # A program may read its input much later.
+
+
+def shell_address(services: Services, uuid: str, context: RequestContext) -> str:
+    """Return a console URL for a session like that of `execute`, because browsers cannot send a header."""
+    check_executable(services, uuid, context)
+    return _url(services, services.store.write(lambda: _add_token(uuid, context, ConsoleKind.EXEC)), ConsoleKind.EXEC)
 
 
 def screenshot(services: Services, uuid: str, context: RequestContext) -> bytes:
@@ -223,8 +260,8 @@ def _without_host(error: MeshError) -> str:
 class _Guest:
     """A session's end at the guest, whose errors the viewer is told: they name no host."""
 
-    def __init__(self, end: End, uuid: str) -> None:
-        self._end, self._uuid = end, uuid
+    def __init__(self, end: End, uuid: str, *, has_input_timeout: bool = True) -> None:
+        self._end, self._uuid, self._input_timeout_s = end, uuid, TAKEN_WITHIN_S if has_input_timeout else None
 
     def recv(self) -> bytes:
         with self._without_names():
@@ -233,7 +270,7 @@ class _Guest:
     def send(self, data: bytes, /) -> None:
         with (
             self._without_names(),
-            gevent.Timeout(TAKEN_WITHIN_S, TimeoutError("the server is not accepting console input")),
+            gevent.Timeout(self._input_timeout_s, TimeoutError("the server is not accepting console input")),
         ):
             self._end.send(data)
 

@@ -1,4 +1,4 @@
-"""Runs programs in an OCI container. Its serial console is a shell, because the application offers no login."""
+"""Runs programs in a container. The serial console of an OCI container is a shell, because it offers no login."""
 
 from __future__ import annotations
 
@@ -6,11 +6,14 @@ import fcntl
 import io
 import os
 import signal
+import stat
 import struct
 import termios
+import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from functools import partial
+from pathlib import Path
 
 import gevent
 import msgspec
@@ -19,7 +22,7 @@ from gevent.lock import RLock
 from gevent.os import make_nonblocking, nb_read, nb_write
 from gevent.pool import Group
 
-from nova0.exec_protocol import Channel, Start, frame, frames
+from nova0.exec_protocol import Channel, Login, Start, frame, frames
 from nova0.host.virt.consoles import ConsoleSocket, GuestConsoles, ended
 from nova0.host.virt.lxc.control import ContainerControl
 from nova0.host.virt.lxc.setup import Setup
@@ -31,6 +34,10 @@ from nova0.relay import PIECE, End, SocketEnd
 
 START_TIMEOUT_S = 30.0
 DRAIN_TIMEOUT_S = 1.0  # A background process may keep the output open after the program has exited.
+BOOT_WAIT_S = 90  # Until a system container is this old, a session waits for its user and its SSH server.
+TERMINAL_POLLS = 500
+_PTY_MAJOR = 136
+_LOGIN_SCRIPT = Path(__file__).with_name("login.sh").read_text()
 _SHELL = Start(["/bin/sh"], terminal=True)
 
 
@@ -39,22 +46,27 @@ class ContainerConsoles(GuestConsoles):
         self._driver, self._serial = driver, serial
 
     def kinds(self, uuid: str) -> list[ConsoleKind]:
-        return self._serial.kinds(uuid)
+        return [*self._serial.kinds(uuid), ConsoleKind.EXEC]
 
     def open(self, uuid: str, kind: ConsoleKind) -> End:
         guest, host = self._driver.guest(uuid), self._driver.host
-        if kind is ConsoleKind.VNC or not Setup.of(guest).is_application:
+        if kind is ConsoleKind.VNC or (kind is ConsoleKind.SERIAL and not Setup.of(guest).is_application):
             return self._serial.open(uuid, kind)
         if not guest.monitor or guest.is_paused:
             raise NotRunning(f"{host}: server {uuid} is not running: start it first")
         near, far = socket.socketpair()
-        gevent.spawn(_Session(near, is_framed=kind is ConsoleKind.EXEC).run, partial(self._command, guest))
+        session = _Session(
+            near, is_framed=kind is ConsoleKind.EXEC, owner=self._driver.first_id_of(guest) + Setup.of(guest).uid
+        )
+        gevent.spawn(session.run, partial(self._command, guest), partial(self._has_file, guest))
         return SocketEnd(far, host, DriverError) if kind is ConsoleKind.EXEC else ConsoleSocket(far, ended(host, uuid))
 
     def _command(self, guest: Guest, start: Start) -> list[str]:
         setup, program = Setup.of(guest), start.command
         uid, gid = (0, 0) if start.as_root else (setup.uid, setup.gid)
-        if setup.directory != "/" and os.path.lexists(f"/proc/{self._driver.init_pid(guest)}/root/bin/sh"):
+        if start.login:
+            program = self._login(guest, start.login, " ".join(program))
+        elif setup.directory != "/" and self._has_file(guest, "/bin/sh"):
             program = ["/bin/sh", "-c", 'cd "$0"; exec "$@"', setup.directory, *program]  # lxc-attach has no option.
         options = ["--clear-env", f"--uid={uid}", f"--gid={gid}", *(["--set-var=TERM=xterm"] if start.terminal else [])]
         return [
@@ -66,22 +78,37 @@ class ContainerConsoles(GuestConsoles):
             *program,
         ]
 
+    def _has_file(self, guest: Guest, path: str) -> bool:
+        return os.path.lexists(f"/proc/{self._driver.init_pid(guest)}/root{path}")
+
+    def _login(self, guest: Guest, login: Login, line: str) -> list[str]:
+        if Setup.of(guest).is_application:
+            raise DriverError("an OCI container has no logins")
+        fields = Path(f"/proc/{self._driver.init_pid(guest)}/stat").read_bytes().rpartition(b")")[2].split()
+        age_s = time.clock_gettime(time.CLOCK_BOOTTIME) - int(fields[19]) / os.sysconf("SC_CLK_TCK")
+        wait_s, env = max(0, int(BOOT_WAIT_S - age_s)), [f"{name}={value}" for name, value in login.env.items()]
+        return ["/bin/sh", "-c", _LOGIN_SCRIPT, "nova0", login.user, str(wait_s), line, *env]
+
 
 class _Session:
     """Connects one program to a socket. The program is killed if the client disconnects."""
 
-    def __init__(self, connection: socket.socket, *, is_framed: bool) -> None:
+    def __init__(self, connection: socket.socket, *, is_framed: bool, owner: int) -> None:
+        self._owner = owner  # This is the host's ID of the user who gets the terminal.
         self._connection, self._is_framed, self._sending = connection, is_framed, RLock()
+        self._waits_for_output = False  # Whether the session lasts until background processes close its output.
         receive = partial(connection.recv, PIECE)
         self._frames = frames(receive) if is_framed else ((Channel.INPUT, data) for data in iter(receive, b""))
 
-    def run(self, command_for: Callable[[Start], list[str]]) -> None:
+    def run(self, command_for: Callable[[Start], list[str]], has_file: Callable[[str], bool]) -> None:
         with self._connection, suppress(OSError):
             try:
                 start = _SHELL
                 if self._is_framed:
                     with gevent.Timeout(START_TIMEOUT_S, ValueError("no command was sent")):
                         start = msgspec.json.decode(next(self._frames, (0, b""))[1], type=Start)
+                # Scripts expect what the container's SSH server does: OpenSSH waits, and Dropbear does not.
+                self._waits_for_output = bool(start.login) and not start.terminal and has_file("/usr/sbin/sshd")
                 status = self._execute(command_for(start), start.terminal)
             except (ValueError, OSError, DriverError, msgspec.DecodeError) as error:
                 self._send(Channel.ERRORS, f"the program was not started: {error}\n".encode())
@@ -99,6 +126,8 @@ class _Session:
                 pairs = [(master, terminal), (os.dup(master), os.dup(terminal))]
             else:
                 pairs = [os.pipe()[::-1], os.pipe(), os.pipe()]
+                for _, end in pairs:
+                    os.fchmod(end, 0o666)  # The program may open it again as /dev/stdout.
             ours, theirs = ([stack.enter_context(io.FileIO(pair[side])) for pair in pairs] for side in (0, 1))
             process = subprocess.Popen(
                 command, stdin=theirs[0], stdout=theirs[1], stderr=theirs[-1], env=machine.ENVIRONMENT, cwd="/"
@@ -109,6 +138,8 @@ class _Session:
             copying = Group()
             stack.callback(copying.kill)
             copying.spawn(self._copy_input, process, ours[0], has_terminal)
+            if has_terminal:
+                copying.spawn(_give_terminal, process, self._owner)
             outputs = [copying.spawn(self._copy_output, process, Channel(at), ours[at]) for at in range(1, len(ours))]
             gevent.joinall(outputs)
             return int(process.wait())
@@ -118,6 +149,10 @@ class _Session:
             with gevent.Timeout(START_TIMEOUT_S, False):  # lxc-attach discards pending input when it sets raw mode.
                 while has_terminal and termios.tcgetattr(file)[3] & termios.ICANON:
                     gevent.sleep(0.01)
+            if has_terminal:  # The container's terminal has already added a carriage return to each line.
+                settings = termios.tcgetattr(file)
+                settings[1] &= ~termios.OPOST
+                termios.tcsetattr(file, termios.TCSANOW, settings)
             for channel, data in self._frames:
                 if channel is Channel.RESIZE and has_terminal:
                     fcntl.ioctl(file, termios.TIOCSWINSZ, struct.pack("4H", *struct.unpack(">HH", data), 0, 0))
@@ -128,6 +163,7 @@ class _Session:
                     with suppress(OSError):  # The program has closed its input.
                         while left:
                             left = left[nb_write(file.fileno(), left) :]
+        self._waits_for_output = False
         _kill(process)
 
     def _copy_output(self, process: subprocess.Popen, channel: Channel, file: io.FileIO) -> None:
@@ -137,13 +173,28 @@ class _Session:
                 data = gevent.with_timeout(DRAIN_TIMEOUT_S, nb_read, file.fileno(), PIECE, timeout_value=None)
                 if data:
                     self._send(channel, data)
-                elif data is not None or has_exited:
+                elif data is not None or (has_exited and not self._waits_for_output):
                     break
         file.close()
 
     def _send(self, channel: Channel, data: bytes) -> None:
         with self._sending:
             self._connection.sendall(frame(channel, data) if self._is_framed else data)
+
+
+def _give_terminal(process: subprocess.Popen, owner: int) -> None:
+    """Change the owner of the program's terminal. lxc-attach leaves it to the host's root, so /dev/stdout fails."""
+    for _ in range(TERMINAL_POLLS):
+        with suppress(OSError), ExitStack() as stack:
+            # The container controls this descriptor, so it must be one of the container's own terminals.
+            stack.callback(os.close, file := os.open(f"/proc/{machine.child_of(process.pid)}/fd/0", os.O_PATH))
+            found = os.fstat(file)
+            is_terminal = stat.S_ISCHR(found.st_mode) and os.major(found.st_rdev) == _PTY_MAJOR
+            if is_terminal and found.st_dev != os.stat("/dev/pts").st_dev:
+                if found.st_uid == 0:
+                    os.chown(f"/proc/self/fd/{file}", owner, -1)
+                return
+        gevent.sleep(0.01)
 
 
 def _kill(process: subprocess.Popen) -> None:

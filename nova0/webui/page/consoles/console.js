@@ -1,5 +1,5 @@
 // The frame around a server's screen or serial console. What draws them is loaded only now.
-import { address, compute } from "../api.js";
+import { address, compute, nova0 } from "../api.js";
 import { ask, attempt } from "../dialog.js";
 import { t } from "../language.js";
 import { holding } from "../live.js";
@@ -15,7 +15,8 @@ const layout = stored("localStorage", "keyboard", "");
 
 /** Of the address that the API gives only the token is taken: the proxy is beside the page. */
 async function socketAddress(server, kind) {
-  const given = (await compute.post(`/servers/${server.id}/remote-consoles`, { remote_console: KINDS[kind] })).remote_console;
+  const given = kind === "shell" ? await nova0.post(`/servers/${server.id}/shell`)
+    : (await compute.post(`/servers/${server.id}/remote-consoles`, { remote_console: KINDS[kind] })).remote_console;
   const token = /token(?:=|%3D)([\w-]+)/.exec(given.url)[1];
   return address("nova0/v1/console/websocket", { token }).href.replace(/^http/, "ws");
 }
@@ -29,10 +30,10 @@ export function Console({ server, kind }) {
     if (!runs) return;
     let shown = true;
     let timer;
-    function ended(reason) {
+    function ended(reason, isFinal) {
       if (!shown) return;
       setState({ phase: "ended", why: reason || t("The connection was closed.") });
-      if (++failures.current <= TRIES) timer = setTimeout(() => setRound(round + 1), 1000 * failures.current);
+      if (!isFinal && ++failures.current <= TRIES) timer = setTimeout(() => setRound(round + 1), 1000 * failures.current);
     }
     function connected() {
       setState({ phase: "connected" });
@@ -40,9 +41,9 @@ export function Console({ server, kind }) {
       timer = setTimeout(() => (failures.current = 0), 10_000);
     }
     setState({ phase: "connecting" });
-    Promise.all([import(`./${kind}.js`), socketAddress(server, kind)])
+    Promise.all([import(kind === "screen" ? "./screen.js" : "./serial.js"), socketAddress(server, kind)])
       .then(async ([module, url]) => {
-        const options = { url, server, layout, connected, ended: (reason) => (clearTimeout(timer), ended(reason)) };
+        const options = { url, server, layout, connected, isShell: kind === "shell", ended: (...how) => (clearTimeout(timer), ended(...how)) };
         const open = await module.prepare(options);
         if (shown) opened.current = open(display.current);
       })
@@ -89,11 +90,11 @@ export function Console({ server, kind }) {
           <select aria-label=${t("The guest's keyboard layout")} value=${layout.value} onChange=${(event) => layout.set(event.target.value)}>
             <option value="">${t("Guest layout: same as my keyboard")}</option>
             ${Object.keys(LAYOUTS).map((name) => html`<option value=${name}>${t("Guest layout: {name}", { name })}</option>`)}
-          </select>` : html`<button disabled=${!isOpen} onClick=${then(() => opened.current.typeSize())} title=${t("Sends an stty command with the window size. Use it at a shell prompt.")}>${t("Resize terminal")}</button>`}
+          </select>` : kind === "serial" && html`<button disabled=${!isOpen} onClick=${then(() => opened.current.typeSize())} title=${t("Sends an stty command with the window size. Use it at a shell prompt.")}>${t("Resize terminal")}</button>`}
         <button onClick=${then(() => (document.fullscreenElement ? document.exitFullscreen() : frame.current.requestFullscreen()))}>${t("Full screen")}</button>
       </div>
     </div>
-    <div class="display" ref=${display} role="application" aria-label=${kind === "screen" ? t("VNC console") : t("Serial console")} onKeyDownCapture=${leave}></div>
+    <div class="display" ref=${display} role="application" aria-label=${{ screen: t("VNC console"), serial: t("Serial console"), shell: t("Shell") }[kind]} onKeyDownCapture=${leave}></div>
     <small>${kind === "serial" && t("If the screen is empty, press Enter.")} ${!isOci(server) && supports(server, "set_password") && t("Most images have no password. To set one for root, choose More → Set a password.")}</small>
   </div>`;
 }

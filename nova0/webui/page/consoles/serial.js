@@ -1,7 +1,8 @@
-// A server's serial console, by xterm.js.
+// A server's serial console or a shell in a system container, by xterm.js.
 import { compute } from "../api.js";
 import { t } from "../language.js";
 import { sleep } from "../live.js";
+import { shellSession } from "./shell.js";
 import { FitAddon } from "../vendor/xterm/addon-fit.mjs";
 import { Terminal } from "../vendor/xterm/xterm.mjs";
 
@@ -48,11 +49,11 @@ function openWithoutStyleElements(terminal, element) {
 }
 
 /** Gives `open(element)`, which returns {focus, type, typeSize, close}. */
-export async function prepare({ url, server, connected, ended }) {
-  const log = compute.post(`/servers/${server.id}/action`, { "os-getConsoleOutput": { length: PAST_LINES } });
+export async function prepare({ url, server, connected, ended, isShell }) {
+  const log = isShell ? Promise.resolve({ output: "" }) : compute.post(`/servers/${server.id}/action`, { "os-getConsoleOutput": { length: PAST_LINES } });
   const [past] = await Promise.all([log.then(({ output }) => output, (error) => `${error.message}\n`), (styles ??= loadStyles())]);
   return (element) => {
-    Terminal.strings.promptLabel = t("Serial console");
+    Terminal.strings.promptLabel = isShell ? t("Shell") : t("Serial console");
     const terminal = new Terminal({
       fontFamily: "ui-monospace, monospace",
       scrollback: 5000,
@@ -67,7 +68,9 @@ export async function prepare({ url, server, connected, ended }) {
     sized.observe(element);
 
     const socket = new WebSocket(url, ["binary"]);
-    const write = (data) => socket.readyState === WebSocket.OPEN && socket.send(data);
+    const send = (data) => socket.readyState === WebSocket.OPEN && socket.send(data);
+    const shell = isShell ? shellSession(terminal, send) : null;
+    const write = shell?.write ?? send;
     const encoder = new TextEncoder();
     let undrawn = 0;
     function draw(bytes, done) {
@@ -78,12 +81,17 @@ export async function prepare({ url, server, connected, ended }) {
     // not before the past is drawn: the terminal would answer the questions that the guest asked then
     draw(encoder.encode(past.replace(/\r?\n/g, "\r\n")), () => terminal.onData((text) => write(encoder.encode(text))));
     socket.binaryType = "arraybuffer";
-    socket.onopen = connected;
-    socket.onclose = (event) => ended(event.reason);
+    socket.onopen = () => {
+      shell?.start();
+      connected();
+    };
+    socket.onclose = (event) => (shell?.hasExited ? ended("", true) : ended(event.reason));
     socket.onmessage = ({ data }) => {
-      if (undrawn > MOST_UNDRAWN) return;
-      undrawn += data.byteLength;
-      draw(new Uint8Array(data), () => (undrawn -= data.byteLength));
+      for (const bytes of shell?.read(new Uint8Array(data)) ?? [new Uint8Array(data)]) {
+        if (undrawn > MOST_UNDRAWN) return;
+        undrawn += bytes.length;
+        draw(bytes, () => (undrawn -= bytes.length));
+      }
     };
 
     async function type(text) {
