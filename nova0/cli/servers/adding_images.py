@@ -15,8 +15,8 @@ import shutil
 import signal
 import tempfile
 import uuid
-from collections.abc import Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from collections.abc import Generator, Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, BinaryIO
@@ -95,10 +95,13 @@ def source_of(word: str, sha256: str | None, mirror: str | None, arch: str = X86
 
 def add(cloud: Cloud, source: Source, *, public: bool, progress: Progress) -> dict[str, Any]:
     """The image as the cloud has it then. Raises Failure, with nothing left anywhere."""
-    return next(add_each(cloud, source, public=public, progress=progress))
+    with closing(add_each(cloud, source, public=public, progress=progress)) as images:
+        return next(images)
 
 
-def add_each(cloud: Cloud, source: Source, *, public: bool, progress: Progress) -> Iterator[dict[str, Any]]:
+def add_each(
+    cloud: Cloud, source: Source, *, public: bool, progress: Progress
+) -> Generator[dict[str, Any], None, None]:
     """Add and yield each image of the source. Only an archive of container images has several. Raise Failure."""
     if not source.name:
         raise Failure(f"{source.place} has no file name: use --name", code=2)

@@ -36,6 +36,7 @@ from nova0.controller.quota import images as quota
 from nova0.controller.services import Services
 from nova0.disk_image import layout
 from nova0.disk_image.unpacking import detection, runner
+from nova0.disk_image.unpacking.messages import Saved
 from nova0.objects import oci
 from nova0.oci_registry import SCHEME
 from nova0.system.threads import offload
@@ -94,6 +95,7 @@ class Wanted(msgspec.Struct, frozen=True):
     is_distribution: bool = False  # Whether the URL comes from the table of distributions instead of a user.
     unpack_name: str = ""  # If it is set, the staged file is unpacked, and messages call it by this name.
     requester: glance_download.Requester | None = None  # If it is set, `url` is an image's record in another region.
+    name_after_tag: bool = False  # Whether a saved container image replaces the image's name with its tag.
 
 
 def create_task(context: RequestContext, image: ImageRow, kind: str, given: dict[str, Any], wanted: Wanted) -> str:
@@ -198,6 +200,11 @@ class Transfer:
             self._store, self._state_dir, image.id, wanted.stores, wanted.all_must_succeed, self._watch, counted
         )
 
+    @property
+    def saved(self) -> Saved | None:
+        """Return what was taken from an archive of container images, if the staged file was one."""
+        return self._disk.saved if self._disk else None
+
     def run(self) -> None:
         """Transfer the data and mark the task as successful. Raise one of FAILURES, ImageGone or UploadBusy."""
         if self._wanted.is_copy:
@@ -287,10 +294,11 @@ class Transfer:
 
     @contextmanager
     def _unpacked(self) -> Iterator[tuple[Iterator[bytes], int | None]]:
-        services, image = self._services, self._image
+        services, image, name = self._services, self._image, self._wanted.unpack_name
+        selected = "" if self._wanted.name_after_tag else image.name or ""
         if not storage.staged(self._state_dir, image.id).exists():
             raise ImportFailed("the staged data is not on this controller; stage it again")
-        with unpacking.unpacked(services, image, self._wanted.unpack_name, self._report) as (disk, self._properties):
+        with unpacking.unpacked(services, image, name, selected, self._report) as (disk, self._properties):
             self._format, self._disk = disk.disk_format, disk
             yield from self._counted(disk.file)
 
@@ -330,8 +338,9 @@ class Transfer:
             detected = {"disk_format": self._format, "min_disk": max(self._image.min_disk, -(-size // layout.GIB))}
         if self._disk and self._disk.contents:
             detected["min_disk"] = max(self._image.min_disk, self._disk.contents.min_disk_gb)
-        if self._disk and self._disk.saved:
+        if saved := self.saved:
             detected["container_format"] = oci.ARCHIVE
+            detected |= {"name": saved.tag} if saved.tag and self._wanted.name_after_tag else {}
 
         def closure() -> None:
             location = self._wanted.url if HttpStore.name in received.stores else None

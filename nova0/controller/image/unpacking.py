@@ -31,12 +31,13 @@ _slots = Slots(MAX_CONCURRENT)
 
 @contextmanager
 def unpacked(
-    services: Services, image: ImageRow, name: str, report: Callable[[str, int], None]
+    services: Services, image: ImageRow, name: str, selected: str, report: Callable[[str, int], None]
 ) -> Iterator[tuple[runner.Disk, dict[str, str]]]:
     """Yield the disk in an image's staged file, and the image properties that the file implies.
 
-    `report` receives a stage and a number of bytes, and can raise an exception to stop the work. Raise BadFormat,
-    OverLimit, StorageFull, or FileNotFoundError if nothing is staged.
+    `selected` names one of several saved container images. `report` receives a stage and a number of bytes, and can
+    raise an exception to stop the work. Raise BadFormat, OverLimit, StorageFull, or FileNotFoundError if nothing is
+    staged.
     """
     state_dir, size, files = services.state_dir, image.size or 0, ExitStack()
     with ExitStack() as stack:
@@ -63,7 +64,7 @@ def unpacked(
                 watch=_watch(services, name, size, report),
                 for_tenant=True,
                 platform=f"linux/{oci_layout.platform_of(architecture)}",
-                image_name=image.name or "",
+                image_name=selected,
             )
             properties = offload(oci_layout.unpacked_properties, disks[0], name, architecture)
         except oci_layout.InvalidImage as error:

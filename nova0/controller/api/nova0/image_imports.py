@@ -35,11 +35,23 @@ def start(request: Request) -> dict[str, Any]:
     needs="member",
     success=202,
     also=(409, 413, 503),
-    body=v.obj({"image_id": v.NAME, "file_name": v.TEXT, "delete_on_failure": {"type": "boolean"}}, ["image_id"]),
+    body=v.obj(
+        {
+            "image_id": v.NAME,
+            "file_name": v.TEXT,
+            "delete_on_failure": {"type": "boolean"},
+            "name_after_tag": {"type": "boolean"},
+        },
+        ["image_id"],
+    ),
     returns={"operation": OPERATION},
 )
 def unpack(request: Request) -> dict[str, Any]:
-    """Import an image's staged file as `nova0 image add` would: unpack it, convert it, and set the disk format."""
+    """Import an image's staged file as `nova0 image add` would: unpack it, convert it, and set the disk format.
+
+    Of several saved container images, the image's name selects one. With `name_after_tag`, the first one is taken and
+    names the image, and the operation's further results name the others.
+    """
     body = dict(request.body)
     name = body.pop("file_name", "") or "the file"
     return {"operation": view(imports.start(request, method="glance-direct", unpack_name=name, **body))}

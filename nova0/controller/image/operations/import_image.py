@@ -35,6 +35,7 @@ class ImportState(Progress, kw_only=True):
     task_id: str
     wanted: imports.Wanted  # It has no URL, because a URL can contain credentials.
     secret: str = ""  # The encrypted URL. It is erased when the operation ends.
+    other_images: list[str] = []  # The staged archive has these container images too.
 
 
 class ImportImage(Workflow[ImportState]):
@@ -99,6 +100,7 @@ class ImportImage(Workflow[ImportState]):
         offload(storage.remove_staged, state_dir, state.image_id)
         state.done = state.total
         self._set_result("imported")
+        state.results += [Result(kind="image", id="", name=name, outcome="not added") for name in state.other_images]
         return Done()
 
     def _try_transfer(self, lock: int) -> bool:
@@ -116,7 +118,10 @@ class ImportImage(Workflow[ImportState]):
         wanted = msgspec.structs.replace(state.wanted, url=url)
         _transfers[project_id] += 1
         try:
-            imports.Transfer(services, image, state.task_id, wanted=wanted, lock=lock, supervisor=self).run()
+            transfer = imports.Transfer(services, image, state.task_id, wanted=wanted, lock=lock, supervisor=self)
+            transfer.run()
+            if transfer.saved and wanted.name_after_tag:
+                state.label, state.other_images = transfer.saved.tag or state.label, transfer.saved.others
         finally:
             _transfers[project_id] -= 1
             if not _transfers[project_id]:

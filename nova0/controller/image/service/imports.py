@@ -48,6 +48,7 @@ def start(
     detect_format: bool = False,
     delete_on_failure: bool = False,
     unpack_name: str = "",
+    name_after_tag: bool = False,
     location: glance_download.Location | None = None,
 ) -> OperationRow:
     """Start an import and return its operation. `original_request` is only recorded in the task's input."""
@@ -84,6 +85,7 @@ def start(
         detect_format=detect_format,
         delete_on_failure=delete_on_failure,
         unpack_name=unpack_name,
+        name_after_tag=name_after_tag,
         requester=requester,
     )
     if wanted.all_must_succeed:

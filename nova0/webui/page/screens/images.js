@@ -1,5 +1,5 @@
 import { address, image, may, nova0, unlessGone } from "../api.js";
-import { ask, attempt } from "../dialog.js";
+import { ask, attempt, toast } from "../dialog.js";
 import { bytes, byName, nameOf } from "../format.js";
 import { t } from "../language.js";
 import { holding, servers, useData } from "../live.js";
@@ -31,13 +31,19 @@ async function add(name, disk_format, fill) {
 }
 
 function upload(files) {
-  const one = (file) => attempt(async () => {
-    const name = file.name.replace(SUFFIXES, "");
+  // `tag` selects one of several saved container images in the file.
+  const one = (file, tag) => attempt(async () => {
+    const name = tag ?? file.name.replace(SUFFIXES, "");
     if (!file.size) throw new Error(t("{name} is empty.", file));
     await add(name, "raw", async (id) => { // The controller identifies the file, and sets the real format.
       if (!(await sendFile(address(`image/v2/images/${id}/stage`), file))) return false;
-      const { operation } = await nova0.post("/operations/unpack-image", { image_id: id, file_name: file.name, delete_on_failure: true });
-      reportEnd(operation, t("{name} was uploaded.", { name }));
+      const { operation } = await nova0.post("/operations/unpack-image", { image_id: id, file_name: file.name, name_after_tag: !tag, delete_on_failure: true });
+      reportEnd(operation, ([added, ...others]) => {
+        toast(t("{name} was uploaded.", added));
+        holding(async () => {
+          for (const other of others) await one(file, other.name);
+        });
+      });
     });
   })();
   holding(async () => {
@@ -123,7 +129,7 @@ export default function Images() {
   const distributions = useData([], listDistributions).data ?? [];
   const mayChange = (one) => may("admin") || isOwn(one);
   const columns = [
-    { title: t("Name"), class: "main", text: marked, cell: (one) => html`${marked(one)}<small class="narrow">${originOf(one) || kindOf(one)}</small>` },
+    { title: t("Name"), class: "main", text: marked, cell: (one) => html`${marked(one)}<small class="narrow">${originOf(one) || kindOf(one)}</small>${one.img_unpack_warning && html`<small lang="en">${one.img_unpack_warning}</small>`}` },
     { title: t("Status"), cell: (one) => (failed(one) ? html`<${Badge} tone="bad">${t("failed")}<//>` : lacksHost(one) ? html`<${Badge} tone="idle">${t("No host")}<//>` : statusBadge(one)) },
     { title: t("Kind"), class: "wide", cell: (one) => [kindOf(one), originOf(one)].filter(Boolean).join(" · ") },
     { title: t("Format"), class: "wide", cell: (one) => one.disk_format },
