@@ -3,7 +3,7 @@
 A disk file (qcow2, raw, VMDK, VHDX, VHD or VDI) becomes a server or a volume. It may be compressed or in an archive.
 A domain, an OVA or an OVF file becomes a server, and a container export of Incus or Proxmox VE becomes a container.
 The disk is copied into an image named after the server, and the source is not modified. The guest must get its address
-by DHCP.
+by DHCP. A container keeps its start order, and `nova0 shell` enters it even without a network.
 
 A domain keeps its firmware, disk bus, NIC model and TPM device, but not its UEFI variables or TPM contents. An OVF
 gives the size, firmware and NIC model. Other disks become the volumes NAME-2, NAME-3 and so on. A disk file boots with
@@ -46,6 +46,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--flavor", metavar="FLAVOR", help="flavor (default: the smallest that fits, or the server's size)"
     )
+    parser.add_argument("--exact-size", action="store_true", help="keep the source's CPUs, memory and disk size")
     parser.add_argument("--network", metavar="NETWORK", help="network, or none for no network (default: private)")
     parser.add_argument(
         "--connect", metavar="URI", default="qemu:///system", help="libvirt connection URI (default: qemu:///system)"
@@ -69,6 +70,8 @@ def run(args: argparse.Namespace) -> int:
         raise Failure("--from-region requires --from-cloud", code=2)
     if args.from_cloud and (args.volume or args.connect != args.parser.get_default("connect")):
         raise Failure("--from-cloud cannot be combined with --volume or --connect", code=2)
+    if args.exact_size and (args.flavor or args.volume):
+        raise Failure("--exact-size cannot be combined with --flavor or --volume", code=2)
     if not (args.name or args.from_cloud or args.abort):
         raise Failure("specify the NAME of the new server or volume", code=2)
     properties = dict(text.split("=", 1) for text in args.property or ())
@@ -111,7 +114,7 @@ def _from_file(args: argparse.Namespace, stack: ExitStack, properties: dict[str,
         return volumes.tell(
             args, volume, f"imported volume {job.name} ({found.size_gb} GiB): attach it with `{attach}`"
         )
-    plan = from_file.plan(job, found, args.flavor)
+    plan = from_file.plan(job, found, args.flavor, has_exact_size=args.exact_size)
     if warning:
         print(warning, file=sys.stderr)
     return _report(args, job, new_server.create(job, plan, args.network, yes=args.yes))

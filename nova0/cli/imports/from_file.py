@@ -5,16 +5,16 @@ from __future__ import annotations
 import stat
 import uuid
 from contextlib import ExitStack
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
-from nova0.cli import asking
+from nova0.cli import asking, terminal
 from nova0.cli.failure import Failure
 from nova0.cli.imports.job import Job
 from nova0.cli.imports.new_server import Plan, Volume, check_flavor
 from nova0.cli.operations.importing import Found, copied
-from nova0.cli.servers import adding_images, launching, login_key
+from nova0.cli.servers import adding_images, launching, login_key, sizes
 from nova0.cli.volumes import volumes
 
 _THIS_RUN = uuid.uuid4().hex
@@ -30,35 +30,55 @@ def create_volume(job: Job, found: Found, *, yes: bool) -> dict[str, Any]:
     return dict(job.cloud.get(volumes.SERVICE, f"/volumes/{id}")["volume"])
 
 
-def plan(job: Job, found: Found, flavor_name: str | None) -> Plan:
+def plan(job: Job, found: Found, flavor_name: str | None, *, has_exact_size: bool = False) -> Plan:
     cloud, fingerprint = job.cloud, _fingerprint(found)
     further = {f"{job.name}-{number}": disk for number, disk in enumerate(found.further, 2)}
     for name in () if job.has_started() else further:
         volumes.refuse_taken(cloud, name)
-    flavors = [
-        one for one in cloud.get("compute", "/flavors/detail")["flavors"] if flavor_name or one["vcpus"] >= found.vcpus
-    ]
-    needs = {**found.properties, "name": job.name, "min_ram": found.memory_mb, "min_disk": found.size_gb}
-    flavor = launching.choose_flavor(flavors, needs, flavor_name)
-    check_flavor(flavor, found.size_gb)
+    size = {"vcpus": found.vcpus, "ram": found.memory_mb} | found.exact_size
+    size["disk"] = max(size.get("disk", 0), found.size_gb)
+    flavor = None if has_exact_size else _choose_flavor(job, found, flavor_name)
+    flavor_id = cache(lambda: str((flavor or sizes.flavor_of(cloud, size, {}))["id"]))
+    if flavor and not flavor_name:
+        is_exact = all(flavor[key] == size[key] for key in size)
+        hint = "" if is_exact else f"; --exact-size gives it {sizes.described(size)}"
+        terminal.complain(
+            terminal.cell(f"{job.name} gets the flavor {flavor['name']} ({sizes.described(flavor)}){hint}")
+        )
+    elif not flavor:
+        terminal.complain(terminal.cell(f"{job.name} gets {sizes.described(size)}"))
     files = " and ".join([str(found), *(f"{disk} as the volume {name}" for name, disk in further.items())])
+
+    def prepare() -> dict[str, Any]:
+        flavor_id()  # The cloud may refuse a custom size, which is better known before the upload.
+        return {"metadata": found.metadata} | ({"key_name": key} if (key := login_key.default(cloud)) else {})
 
     def verify_source() -> None:
         if _fingerprint(found) != fingerprint:
             raise Failure("a disk was modified during the import, so the next run copies all disks again")
 
     return Plan(
-        question=f"Copy {files} into the cloud, and boot it as {job.name} ({flavor['name']})?",
+        question=f"Copy {files} into the cloud, and boot it as {job.name} ({flavor['name'] if flavor else 'exact size'})?",
         fingerprint=fingerprint,
         root=partial(_upload, job, found),
         volumes=[
             Volume(attributes={"name": name, "size": disk.size_gb}, upload=partial(_upload, job, disk))
             for name, disk in further.items()
         ],
-        prepare=lambda: {"key_name": key} if (key := login_key.default(cloud)) else {},
-        flavor_id=lambda image: flavor["id"],
+        prepare=prepare,
+        flavor_id=lambda image: flavor_id(),
         verify_source=verify_source,
     )
+
+
+def _choose_flavor(job: Job, found: Found, name: str | None) -> dict[str, Any]:
+    flavors = [
+        one for one in job.cloud.get("compute", "/flavors/detail")["flavors"] if name or one["vcpus"] >= found.vcpus
+    ]
+    needs = {**found.properties, "name": job.name, "min_ram": found.memory_mb, "min_disk": found.size_gb}
+    flavor = launching.choose_flavor(flavors, needs, name)
+    check_flavor(flavor, found.size_gb)
+    return flavor
 
 
 def _upload(job: Job, found: Found, role: str, name: str) -> dict[str, Any]:

@@ -20,6 +20,7 @@ from nova0.disk_image import layout
 from nova0.disk_image.unpacking import detection
 from nova0.host.virt.libvirt.guest_xml import NAMESPACE
 from nova0.host.virt.libvirt.library import libvirt
+from nova0.objects import server_properties
 
 _OTHER_STORAGE = {
     "shared directory": "filesystem",
@@ -41,6 +42,8 @@ class Found:
     further: list[Found] = field(default_factory=list)  # a domain's disks that it does not boot from
     notes: list[str] = field(default_factory=list)  # Each names storage of the source that the copy lacks or moves.
     unpacked: BinaryIO | None = None  # If `disk` had to be unpacked, this temporary file has the result.
+    exact_size: dict[str, int] = field(default_factory=dict)  # These sizes of a flavor override those above.
+    metadata: dict[str, str] = field(default_factory=dict)
 
     @property
     def warning(self) -> str:
@@ -200,14 +203,24 @@ def _unpacked(stack: ExitStack, path: Path, progress: Progress) -> Found:
         size_gb = max(hardware.disk_gb, -(-size // layout.GIB), disk.contents.min_disk_gb if disk.contents else 0)
         disk_format = "raw" if disk.disk_format == "iso" else disk.disk_format
         found.append(Found(disk=path, disk_format=disk_format, size_gb=size_gb, bases=[], unpacked=disk.file))
-    properties = hardware.image_properties()
+    properties, metadata = hardware.image_properties(), {}
+    notes = hardware.notes + [disk.contents.warning for disk in disks if disk.contents and disk.contents.warning]
+    for key, value, limit in (
+        (server_properties.START_ORDER, hardware.start_order, server_properties.MAX_START_ORDER),
+        (server_properties.START_DELAY, hardware.start_delay_s, server_properties.MAX_START_DELAY_S),
+    ):
+        if value is not None:
+            metadata[key] = str(min(value, limit))
+            notes += [f"{key} is reduced from {value} to its limit of {limit}"] * (value > limit)
     return replace(
         found[0],
         vcpus=hardware.vcpus,
         memory_mb=hardware.memory_mb,
         properties=properties,
         further=found[1:],
-        notes=hardware.notes + [disk.contents.warning for disk in disks if disk.contents and disk.contents.warning],
+        notes=notes,
+        exact_size={str(key): value for key, value in hardware.exact_size.items()},
+        metadata=metadata,
     )
 
 

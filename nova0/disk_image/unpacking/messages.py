@@ -37,6 +37,9 @@ class Hardware(Struct, kw_only=True):
     disk_gb: int = 0
     properties: dict[Property, Annotated[str, Meta(pattern=r"\A[a-z0-9]{1,16}\Z")]] = {}
     notes: Annotated[list[str], Meta(max_length=MAX_NOTES)] = []  # Each names storage that the copy lacks or moves.
+    exact_size: dict[Literal["vcpus", "ram", "disk"], Annotated[int, Meta(ge=1)]] = {}  # It overrides the first fields.
+    start_order: Annotated[int, Meta(ge=0)] | None = None  # A lower number starts earlier.
+    start_delay_s: Annotated[int, Meta(ge=0)] | None = None
 
     def image_properties(self) -> dict[str, str]:
         return {str(name): value for name, value in self.properties.items()}

@@ -30,7 +30,7 @@ from nova0.disk_image.unpacking import (
     ovf,
     saved_images,
 )
-from nova0.disk_image.unpacking.messages import MAX_DISKS, MAX_NOTES, Answer, Contents, Hardware, Job, Saved
+from nova0.disk_image.unpacking.messages import MAX_DISKS, Answer, Contents, Hardware, Job, Saved
 from nova0.disk_image.unpacking.workspace import BLOCK, Layer, ProgramFailed, TooLarge, Workspace, blocks_of
 
 MAX_LAYERS = 6
@@ -116,8 +116,7 @@ class Unpacker:
 
         if listing.root is not None:
             self.hardware = containers.proxmox_hardware(listing.head("etc/vzdump/pct.conf"))
-        self.hardware.notes += containers.incus_notes(listing.head("backup/index.yaml"))
-        del self.hardware.notes[MAX_NOTES:]
+        containers.read_incus(listing.head("backup/index.yaml"), self.hardware)
         if listing.root is not None:
             root, usage = archives.subtree(self._space, layer, listing.root) if listing.root else (layer, listing.usage)
             self.contents = usage.contents()
