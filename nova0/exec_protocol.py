@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import struct
 from collections.abc import Callable, Iterator
 from enum import IntEnum
@@ -10,7 +11,7 @@ from typing import Annotated
 import msgspec
 
 MAX_FRAME_BYTES = 1 << 18
-LOGIN_VARIABLES = r"\A(TERM|LANG|LC_[A-Z]{1,20})\Z"  # Debian's ssh sends these.
+LOGIN_VARIABLES = re.compile(r"\A(TERM|LANG|LC_[A-Z]{1,20})\Z")  # Debian's ssh sends these.
 _HEADER = struct.Struct(">BI")
 
 
@@ -29,7 +30,7 @@ class Login(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     user: Annotated[str, msgspec.Meta(pattern=r"\A[^-:\s\x00][^:\n\x00]{0,255}\Z")]
     env: Annotated[
         dict[
-            Annotated[str, msgspec.Meta(pattern=LOGIN_VARIABLES)],
+            Annotated[str, msgspec.Meta(pattern=LOGIN_VARIABLES.pattern)],
             Annotated[str, msgspec.Meta(pattern=r"\A[ -~]{0,255}\Z")],
         ],
         msgspec.Meta(max_length=32),

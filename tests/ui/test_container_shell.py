@@ -1,6 +1,7 @@
 """The web UI uploads saved images, and opens a shell in a real system container."""
 
 import json
+import re
 
 import pytest
 from playwright.sync_api import expect
@@ -57,5 +58,5 @@ def test_each_image_of_a_saved_archive_is_uploaded_under_its_tag(tab):
     tab.go("images")
     choose(tab.main, "both.tar", tar(legacy({config(layers): ["app:1"], config(layers, "/b"): ["db:2"]}, layers)))
     for name in ("app:1", "db:2"):
-        expect(tab.row(name)).to_contain_text("OCI container", timeout=60_000)
-        expect(tab.row(name)).to_contain_text("such as /big")
+        row = tab.main.get_by_role("row").filter(has_text=name)
+        expect(row).to_contain_text(re.compile("such as /big.*Available.*OCI container"), timeout=60_000)

@@ -49,6 +49,8 @@ def plan(job: Job, found: Found, flavor_name: str | None, *, has_exact_size: boo
         terminal.complain(terminal.cell(f"{job.name} gets {sizes.described(size)}"))
     files = " and ".join([str(found), *(f"{disk} as the volume {name}" for name, disk in further.items())])
 
+    size_name = flavor["name"] if flavor else "exact size"
+
     def prepare() -> dict[str, Any]:
         flavor_id()  # The cloud may refuse a custom size, which is better known before the upload.
         return {"metadata": found.metadata} | ({"key_name": key} if (key := login_key.default(cloud)) else {})
@@ -58,7 +60,7 @@ def plan(job: Job, found: Found, flavor_name: str | None, *, has_exact_size: boo
             raise Failure("a disk was modified during the import, so the next run copies all disks again")
 
     return Plan(
-        question=f"Copy {files} into the cloud, and boot it as {job.name} ({flavor['name'] if flavor else 'exact size'})?",
+        question=f"Copy {files} into the cloud, and boot it as {job.name} ({size_name})?",
         fingerprint=fingerprint,
         root=partial(_upload, job, found),
         volumes=[

@@ -69,7 +69,7 @@ def _login_for(line: str, wants_terminal: bool, user: str) -> Start:
     env = {
         name: value
         for name, value in os.environ.items()
-        if re.match(LOGIN_VARIABLES, name) and re.fullmatch(r"[ -~]{0,255}", value) and (has_terminal or name != "TERM")
+        if LOGIN_VARIABLES.match(name) and re.fullmatch(r"[ -~]{0,255}", value) and (has_terminal or name != "TERM")
     }
     return Start([line], has_terminal, login=Login(user, env))
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
@@ -9,8 +10,8 @@ from msgspec import Meta, Struct
 MAX_DISKS = 16
 MAX_NOTES, MAX_NOTE_BYTES = 32, 400
 MAX_IMAGES, MAX_JSON_BYTES = 64, 4 << 20
-NAME_PATTERN = r"\A[A-Za-z0-9][A-Za-z0-9._:/@-]{0,254}\Z"
-_Name = Annotated[str, Meta(pattern=NAME_PATTERN)]
+IMAGE_NAME = re.compile(r"\A[A-Za-z0-9][A-Za-z0-9._:/@-]{0,254}\Z")
+_Name = Annotated[str, Meta(pattern=IMAGE_NAME.pattern)]
 Property = Literal[
     "hw_firmware_type", "hw_machine_type", "hw_disk_bus", "hw_vif_model", "os_secure_boot", "os_type", "hw_vm_mode"
 ]
@@ -57,7 +58,7 @@ class Saved(Struct, kw_only=True):
     """Describes the image that was taken from an archive of container images."""
 
     config: int  # This is the descriptor of a file with the image configuration.
-    tag: Annotated[str, Meta(pattern=rf"\A\Z|{NAME_PATTERN}")]
+    tag: Annotated[str, Meta(pattern=rf"\A\Z|{IMAGE_NAME.pattern}")]
     others: Annotated[list[_Name], Meta(max_length=MAX_IMAGES)]  # These names select the archive's other images.
 
 

@@ -26,7 +26,7 @@ from nova0.disk_image.layout import BadFormat
 from nova0.disk_image.unpacking import compression
 from nova0.disk_image.unpacking.archives import Listing
 from nova0.disk_image.unpacking.image_layers import FileTree
-from nova0.disk_image.unpacking.messages import MAX_IMAGES, MAX_JSON_BYTES, NAME_PATTERN, Contents, Saved
+from nova0.disk_image.unpacking.messages import IMAGE_NAME, MAX_IMAGES, MAX_JSON_BYTES, Contents, Saved
 from nova0.disk_image.unpacking.workspace import BLOCK, Layer, Workspace, blocks_of
 
 MAX_MANIFESTS = 1024
@@ -183,7 +183,7 @@ class SavedArchive:
             platform, diff_ids = f"{found.os}/{found.architecture}", found.rootfs.diff_ids or []
             if platform != "unknown/unknown" and len(diff_ids) == len(layers):  # An attestation has that platform.
                 image = self._images.setdefault(digest, _Image(digest, config, layers, diff_ids, platform, []))
-                image.tags += [tag for tag in map(_short, tags) if re.match(NAME_PATTERN, tag)]
+                image.tags += [tag for tag in map(_short, tags) if IMAGE_NAME.match(tag)]
 
     def _count(self, depth: int) -> None:
         self._manifests += 1
