@@ -82,6 +82,7 @@ nav:
       - how-to/testing.md
       - how-to/containers.md
       - how-to/oci.md
+      - how-to/oci-updates.md
       - how-to/shares.md
       - how-to/snapshots.md
       - how-to/user-mode-linux.md

@@ -12,9 +12,9 @@ import msgspec
 from nova0.disk_image.unpacking.runner import Disk
 from nova0.objects import oci
 from nova0.objects.capabilities import CONTAINER
+from nova0.objects.image import WARNING_PROPERTY
 
 UNPACKED_BYTES_PROPERTY = "img_unpacked_bytes"
-WARNING_PROPERTY = "img_unpack_warning"
 MAX_CONFIG_BYTES = 65535
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 

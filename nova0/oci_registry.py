@@ -74,6 +74,12 @@ class Pull:
 
         The arguments are those of `download`.
         """
+        if not (digest := self._inspect(credentials, prefix, **options)):
+            raise PullFailed(f"{self._reference.name} has the obsolete manifest format 1, or is not a container image")
+        return digest
+
+    def _inspect(self, credentials: str | None, prefix: Sequence[str], **options: Any) -> str:
+        """Return the digest, or nothing for a manifest without a configuration, which `download` converts."""
         deadline = time.monotonic() + DIGEST_TIMEOUT_S
 
         def watch(size: int) -> None:
@@ -81,9 +87,8 @@ class Pull:
                 raise PullFailed(f"the registry did not answer within {DIGEST_TIMEOUT_S:g} s")
 
         arguments = ["--raw", "--config", *["--no-creds"] * (credentials == ""), self._reference.url]
-        if not (config := self._run([*prefix, *self._skopeo, "inspect", *arguments], credentials, watch, **options)):
-            raise PullFailed(f"{self._reference.name} has the obsolete manifest format 1, or is not a container image")
-        return f"sha256:{hashlib.sha256(config).hexdigest()}"
+        config = self._run([*prefix, *self._skopeo, "inspect", *arguments], credentials, watch, **options)
+        return f"sha256:{hashlib.sha256(config).hexdigest()}" if config else ""
 
     def download(
         self, credentials: str | None, watch: Callable[[int], None], prefix: Sequence[str] = (), **options: Any
@@ -94,7 +99,7 @@ class Pull:
         """
         # The copy converts Docker's configuration, which changes its digest. If the tag moves between the two
         # requests, the recorded digest is the older one, so the next update merely pulls the image again.
-        self._digest = self.digest(credentials, prefix, **options)
+        self._digest = self._inspect(credentials, prefix, **options)
         arguments = ["--quiet", *["--src-no-creds"] * (credentials == ""), "--remove-signatures"]
         # umoci before version 0.5 cannot read layers that are compressed with zstd.
         arguments += ["--dest-compress-format=gzip", self._reference.url, "oci:image:latest"]
@@ -136,7 +141,8 @@ class Pull:
             found = oci_layout.properties(self._directory / "image", self._reference.name, self._architecture)
         except oci_layout.InvalidImage as error:
             raise PullFailed(str(error)) from None
-        return found | {oci.SOURCE_PROPERTY: self._reference.url, oci.DIGEST_PROPERTY: self._digest}
+        digest = self._digest or found[oci.DIGEST_PROPERTY]
+        return found | {oci.SOURCE_PROPERTY: self._reference.url, oci.DIGEST_PROPERTY: digest}
 
     def archive(self) -> Path:
         """Pack the image as an OCI archive. This blocks."""

@@ -7,6 +7,7 @@ import msgspec
 from nova0.objects.fields import HostName, Name, PathPart, Sha512, Size, Text, Word
 
 SHARE_FILES_PROPERTY = "img_share_files"  # With "false", each container gets its own copy of the image's files.
+WARNING_PROPERTY = "img_unpack_warning"  # It names the files that a container cannot have unchanged.
 
 
 class ImageRef(msgspec.Struct, frozen=True, kw_only=True, gc=False):

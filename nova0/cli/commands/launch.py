@@ -16,7 +16,8 @@ later, and `nova0 update` updates its image.
 --cpus, --memory and --disk select a flavor of that size, or create a private one. The defaults are the network
 `private` and the smallest flavor with enough memory and disk for the image. If a suitable flavor exists, an ISO gets
 2 GiB of memory and 10 GiB of disk, and any other image of 32 MiB or more gets at least 512 MiB of memory and spare disk
-space. The command does not wait for an ISO to boot: use `nova0 vnc` to see its installer.
+space. An OCI image that does not fit into that flavor's disk gets 2 GiB of memory and twice its size as disk.
+The command does not wait for an ISO to boot: use `nova0 vnc` to see its installer.
 
 With --wait, the command also waits until cloud-init or the tiny image has run the user data, and exits with code 1 if
 that fails. --lan gives the server an address on the LAN (see `nova0 network lan`) and allows all traffic from there.
@@ -54,6 +55,7 @@ if TYPE_CHECKING:
     from nova0.cli.cloud.cloud import Cloud
 
 JSON = True
+RESTART_POLICIES = ("no", "on-failure", "always", "unless-stopped")
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -70,7 +72,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
         dest="attached_volumes",
         action="append",
         metavar="VOLUME[:PATH]",
-        help="attach a volume, in a container on PATH; repeatable",
+        help="attach a volume, in a container on PATH; PATH:nocopy keeps the image's files out of it; repeatable",
     )
     parser.add_argument("--spare", action="store_true", help="add a paused clone to the warm pool")
     waiting = parser.add_mutually_exclusive_group()
@@ -134,7 +136,7 @@ def configure_server(parser: argparse.ArgumentParser) -> None:
         "--command", dest="container_command", metavar="LINE", help="replace the command of an OCI image"
     )
     parser.add_argument(
-        "--restart", choices=("no", "on-failure", "always"), help="restart an OCI container when it exits (default: no)"
+        "--restart", choices=RESTART_POLICIES, help="restart an OCI container when it exits (default: no)"
     )
     parser.add_argument("--registry-user", metavar="USER", help="log in to the registry of an OCI image")
 

@@ -25,7 +25,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--command", dest="container_command", metavar="LINE", help='new command, or "" for the command of the image'
     )
-    parser.add_argument("--restart", choices=("no", "on-failure", "always"), help="new restart policy")
+    parser.add_argument("--restart", choices=launch.RESTART_POLICIES, help="new restart policy")
 
 
 def run(args: argparse.Namespace) -> int:
@@ -40,7 +40,7 @@ def run(args: argparse.Namespace) -> int:
         raise Failure(f"{min(both)} cannot be given to both --env and --unset-env", code=2)
     application_settings.read_env_files(args)
     env = application_settings.env_of(args)
-    changes: dict[str, object] = {"restart": args.restart} if args.restart else {}
+    changes: dict[str, object] = {"restart": application_settings.restart_of(args)} if args.restart else {}
     if args.container_command is not None:
         changes["command"] = application_settings.command_of(args)
     cloud = Cloud.of(args)

@@ -16,6 +16,8 @@ from nova0.cli.imports.new_server import Plan, Volume, check_flavor
 from nova0.cli.operations.importing import Found, copied
 from nova0.cli.servers import adding_images, launching, login_key, sizes
 from nova0.cli.volumes import volumes
+from nova0.disk_image.layout import ROOT_TAR
+from nova0.objects.image import SHARE_FILES_PROPERTY
 
 _THIS_RUN = uuid.uuid4().hex
 
@@ -88,6 +90,8 @@ def _upload(job: Job, found: Found, role: str, name: str) -> dict[str, Any]:
     with copied(found) as path, path.open("rb") as file, ExitStack() as stack:
         data, detected = adding_images.prepare(stack, file, str(found.disk), job.progress)
         body = {"name": name, "container_format": "bare", "visibility": "shared", **detected, **found.properties}
+        if detected["disk_format"] == ROOT_TAR:  # The files include data that the container will change.
+            body.setdefault(SHARE_FILES_PROPERTY, "false")
         return job.upload(role, body, data, {})
 
 

@@ -38,6 +38,7 @@ from nova0.disk_image.unpacking import detection, runner
 from nova0.disk_image.unpacking.messages import Hardware
 from nova0.objects import oci
 from nova0.objects.architecture import X86_64
+from nova0.objects.image import WARNING_PROPERTY
 
 BLOCK = 1 << 20
 MOST_TEXT_BYTES = distributions.MAX_TEXT_BYTES
@@ -154,7 +155,7 @@ def add_pulled(cloud: Cloud, archive: BinaryIO, attributes: dict[str, Any], prog
 
 def warn(image: dict[str, Any], progress: Progress) -> None:
     """Print which files of an image a host will skip or change, if there are any."""
-    if warning := image.get(oci_layout.WARNING_PROPERTY):
+    if warning := image.get(WARNING_PROPERTY):
         progress.end()
         terminal.complain(f"warning: {terminal.cell(warning)}")
 

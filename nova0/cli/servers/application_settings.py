@@ -51,6 +51,11 @@ def command_of(args: argparse.Namespace) -> list[str]:
         raise Failure(f"--command: {error}", code=2) from None
 
 
+def restart_of(args: argparse.Namespace) -> Any:
+    """Return the restart policy. A stopped server always stays stopped, so Docker's unless-stopped means always."""
+    return "always" if args.restart == "unless-stopped" else args.restart or "no"
+
+
 def of_server(cloud: Cloud, server_id: str, *, with_secrets: bool = False) -> dict[str, Any] | None:
     """Return the settings of an OCI container, or None for any other server."""
     headers, path = {"OpenStack-API-Version": "compute 2.98"}, f"/servers/{server_id}"

@@ -29,7 +29,7 @@ _UPDATE_STATES = {
 def user_data(args: argparse.Namespace) -> str:
     """Return the options of `launch` as the user data of an OCI container, in base64."""
     env, command = application_settings.env_of(args), application_settings.command_of(args)
-    return oci.user_data_of(oci.Settings(env, command, args.restart or "no"))
+    return oci.user_data_of(oci.Settings(env, command, application_settings.restart_of(args)))
 
 
 class Latest(NamedTuple):

@@ -27,6 +27,7 @@ from nova0.deprecation import wants_release_0_1
 from nova0.disk_image.layout import ROOT_TAR
 from nova0.objects import oci
 from nova0.objects.capabilities import CONTAINER, vm_mode
+from nova0.objects.image import WARNING_PROPERTY
 from nova0.objects.instant import SERVER_PROPERTY, SPARE, SSH_READY_NOTE
 from nova0.objects.server_properties import START_DELAY, START_ORDER, for_mount
 
@@ -125,6 +126,10 @@ def create(
         image = built_images.add(cloud, args.image, CONTAINER, progress or Progress(quiet=True), public=False)
     elif is_missing:
         image = _download(cloud, args, progress or Progress(quiet=True))
+    if WARNING_PROPERTY in image:
+        from nova0.cli.servers import adding_images
+
+        adding_images.warn(image, progress or Progress(quiet=True))
     flavor = _sized_flavor(cloud, flavors, image, given) if given else choose_flavor(flavors, image, args.flavor)
     body |= {"imageRef": image["id"], "flavorRef": flavor["id"]}
     if not is_spare and (key := args.key or login_key.default(cloud)) and key != "none":

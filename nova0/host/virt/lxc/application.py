@@ -28,6 +28,7 @@ def configure(instance: Instance, process: oci.Process, setup: Setup, directory:
     search = f"search {' '.join(domains)}\n" if domains else ""
     own_address = addresses[0].ip if addresses else "127.0.1.1"
     setup.user, setup.directory = process.user, process.directory
+    setup.volume_paths = oci.unmounted_volumes(instance.image_properties, ())
     setup.network = {port.mac: addressing_of(port) for port in instance.ports}
     setup.files = {
         "/etc/hostname": f"{instance.hostname}\n",

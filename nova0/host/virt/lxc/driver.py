@@ -188,6 +188,7 @@ class LxcDriver(ContainerControl):
             setup.save(guest)
             self._write_scripts(guest, setup)
             started.unlink(missing_ok=True)
+            (guest.directory / "delay").unlink(missing_ok=True)  # A new start forgets the backoff of a crash loop.
         try:
             super().start(uuid)
         except DriverError:

@@ -9,7 +9,7 @@ import { buttonsColumn, Table, timeColumn } from "../table.js";
 import { html } from "../view.js";
 import { Badge, Card, loaded, Screen } from "../widgets.js";
 import { mountsVolumes, serverMode, supports, useDrivers } from "./server/drivers.js";
-import { bootableImages, imageOptions, MOUNT } from "./server/choices.js";
+import { bootableImages, imageOptions, mountProperties } from "./server/choices.js";
 import { Graphs, spaceColumn, useUsage } from "./usage.js";
 
 const SAME = {
@@ -29,7 +29,7 @@ const pathField = (server) => server && mountsVolumes(serverMode(server))
 
 /** Attaches a volume. The mount path in a container is a server property, which the attachment's tag selects. */
 async function attach(serverId, volumeId, path) {
-  if (path) await compute.post(`/servers/${serverId}/metadata`, { metadata: { [MOUNT + volumeId]: path } });
+  if (path) await compute.post(`/servers/${serverId}/metadata`, { metadata: mountProperties(volumeId, path) });
   await compute.post(`/servers/${serverId}/os-volume_attachments`, { volumeAttachment: { volumeId, tag: path ? volumeId : undefined } });
 }
 

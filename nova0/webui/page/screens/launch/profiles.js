@@ -58,7 +58,7 @@ function choicesFor(option, value, data, { kinds, kind }) {
     "start-delay": () => ({ startDelay: whole }),
     env: () => !/[\r\n]/.test(text) && list.every((one) => one.includes("=")) && { env: envText(list.map((one) => one.split(/=(.*)/s))) },
     command: () => !/[\r\n]/.test(text) && { command: text },
-    restart: () => ({ restart: ["no", "on-failure", "always"].find((one) => one === text) }),
+    restart: () => ({ restart: ["no", "on-failure", "always"].find((one) => one === text.replace("unless-stopped", "always")) }),
   };
   const choices = Object.hasOwn(readers, option) && readers[option]();
   return choices && !Object.values(choices).includes(undefined) ? choices : null;

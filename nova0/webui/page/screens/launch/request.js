@@ -3,7 +3,7 @@ import { compute, may, network, nova0, volume } from "../../api.js";
 import { FieldError, toast } from "../../dialog.js";
 import { base64, byName, EXPIRES_AT, expiry, nameOf, quoted } from "../../format.js";
 import { t } from "../../language.js";
-import { bootableImages, bySize, flavorOfSize, isOwn, MOUNT, startProperties } from "../server/choices.js";
+import { bootableImages, bySize, flavorOfSize, isOwn, MOUNT, mountProperties, startProperties } from "../server/choices.js";
 import { canRun, CONTAINER, hasHosts, imageKind, imageSupports, INSTANT, INSTANT_PROPERTY, isEnabled, modeOf, mountsVolumes, OCI, readDrivers, runsOci, VM } from "../server/drivers.js";
 import { featureOf, isFree, isUsb, listShares } from "../shares.js";
 import { download, imageOf, listDistributions, shortName } from "./distributions.js";
@@ -44,6 +44,15 @@ export async function readChoices(imageId) {
 export const isIso = (image) => image?.disk_format === "iso";
 export const minDisk = (image) => Math.max(image.min_disk, isIso(image) ? 1 : Math.ceil((image.virtual_size ?? 0) / 1024 ** 3));
 const canHaveItsDisks = (flavor, image) => imageSupports(image, "swap_and_ephemeral_disks") || !(flavor.swap || flavor["OS-FLV-EXT-DATA:ephemeral"]);
+
+/** Returns the default flavor of an OCI image, by the rules of `choose_flavor` in the command line. */
+function flavorForLayers(image, all, fitting) {
+  const usual = all.find((one) => fits(one, { ...image, min_disk: 0 }) && (image.size < LARGE_IMAGE_BYTES || (one.ram >= 512 && one.disk > 0)));
+  if (!image.min_disk || fitting.includes(usual)) return usual;
+  const spacious = fitting.filter((one) => one.disk >= 2 * image.min_disk);
+  return (spacious.length ? spacious : fitting).find((one) => one.ram >= 2048) ?? spacious[0];
+}
+
 export const fits = (flavor, image, onVolume) => flavor.ram >= image.min_ram && canHaveItsDisks(flavor, image) && (flavor.disk >= minDisk(image) || (!isIso(image) && (onVolume || !flavor.disk)));
 
 function freeName(text, servers) {
@@ -97,7 +106,8 @@ export function withDefaults(data, chosen, servers) {
   const fitting = data.flavors.filter((one) => fits(one, needs, onVolume));
   const isLarge = release || (kind === OCI && image?.size >= LARGE_IMAGE_BYTES);
   const roomy = isIso(image) ? (one) => one.ram >= 2048 && one.disk >= 10 : (one) => !isLarge || (one.ram >= 512 && one.disk > needs.min_disk);
-  const flavor = fitting.find((one) => one.id === chosen.flavor) ?? fitting.find(roomy) ?? fitting[0];
+  const preferred = kind === OCI && image?.container_format === "docker" ? flavorForLayers(image, data.flavors, fitting) : fitting.find(roomy);
+  const flavor = fitting.find((one) => one.id === chosen.flavor) ?? preferred ?? fitting[0];
   const isCustom = chosen.flavor === CUSTOM || !flavor;
   const base = flavor ?? { vcpus: 1, ram: Math.max(needs.min_ram, 512), disk: Math.max(minDisk(needs), 10) };
   const own = data.networks.filter(isOwn);
@@ -163,7 +173,9 @@ export async function launch(data, values, form, reportDownload) {
   const metadata = startProperties(values);
   for (const disk of disks) {
     const tag = disk.uuid ?? NEW_VOLUME;
-    if (form[MOUNT + tag]) [disk.tag, metadata[MOUNT + tag]] = [tag, form[MOUNT + tag]];
+    if (!form[MOUNT + tag]) continue;
+    disk.tag = tag;
+    Object.assign(metadata, mountProperties(tag, form[MOUNT + tag]));
   }
   if (rootGib !== null) disks.unshift(rootVolume(image.id, rootGib));
   const server = { name, metadata, imageRef: rootGib === null ? image.id : "", flavorRef: flavor.id, networks: isNetworkId(networkId) ? [{ uuid: networkId }] : networkId };

@@ -6,6 +6,7 @@ import { t } from "../../language.js";
 
 export const [START_ORDER, START_DELAY] = ["nova0:start_order", "nova0:start_delay"];
 export const MOUNT = "nova0:mount:"; // The tag of a volume's attachment follows.
+const NO_COPY = "nova0:nocopy:";
 
 export const isDisk = (one) => !["aki", "ari"].includes(one.disk_format);
 export const isOwn = (one) => (one.owner ?? one.project_id) === session.value?.project.id;
@@ -32,6 +33,12 @@ export const imageOptions = (images) =>
 export function sizeFields(initial, minimum = {}) {
   const labels = { vcpus: t("vCPUs"), ram: t("Memory (MiB)"), disk: t("Disk (GiB)") };
   return Object.entries(labels).map(([name, label]) => ({ name, label, type: "number", min: minimum[name] ?? 1, max: 2 ** 31 - 1, initial: initial[name] }));
+}
+
+/** Returns the server properties for the mount point PATH[:nocopy] of the attachment that has a tag. */
+export function mountProperties(tag, text) {
+  const path = text.replace(/:nocopy$/, "");
+  return { [MOUNT + tag]: path, ...(path !== text && { [NO_COPY + tag]: "true" }) };
 }
 
 /** Returns a flavor of this size, which the cloud creates if necessary. */
