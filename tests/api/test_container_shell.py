@@ -51,3 +51,9 @@ def test_the_newest_shells_are_among_the_actions(cloud, container, monkeypatch):
     assert [status(cloud.demo.post(path(container), None).json()["url"]) for _ in range(5)] == [101] * 5
     actions = cloud.demo.get(f"/v2.1/servers/{container}/os-instance-actions").json()["instanceActions"]
     assert [one["action"] for one in actions] == ["exec", "exec", "exec", "create"]
+
+
+@pytest.mark.usefixtures("_new_host")
+def test_another_project_and_a_reader_get_no_shell(cloud, container):
+    for http, expected in ((cloud.stranger, 404), (cloud.reader, 403), (cloud.nobody, 401)):
+        assert http.get(path(container)).status_code == http.post(path(container), None).status_code == expected
