@@ -83,6 +83,7 @@ nav:
       - how-to/containers.md
       - how-to/oci.md
       - how-to/oci-updates.md
+      - how-to/oci-registries.md
       - how-to/shares.md
       - how-to/snapshots.md
       - how-to/user-mode-linux.md

@@ -131,9 +131,17 @@ class Pull:
             if process.returncode:
                 log.seek(0)
                 why = log.read(65536).decode(errors="replace").rpartition("msg=")[2].replace('\\"', "").strip('"\n')
-                raise PullFailed(one_line(why)[:400])
+                raise PullFailed(one_line(why)[:400] + self._remedy(why))
             output.seek(0)
             return output.read()
+
+    def _remedy(self, error: str) -> str:
+        registry, page = self._reference.registry, "(docs/how-to/oci-registries.md)"
+        if "HTTP response to HTTPS client" in error:
+            return f". The registry uses plain HTTP: mark {registry} as insecure in registries.conf {page}"
+        if "unknown authority" in error:
+            return f". Trust the registry's CA: copy it to /etc/containers/certs.d/{registry}/ca.crt {page}"
+        return ""
 
     def properties(self) -> dict[str, str]:
         """Return the image properties that describe the downloaded image."""

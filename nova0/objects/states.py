@@ -78,7 +78,7 @@ class ConsoleKind(StrEnum):
 
     VNC = "vnc"
     SERIAL = "serial"
-    EXEC = "exec"  # This runs a program in an OCI container (nova0.exec_protocol). It has no console tokens.
+    EXEC = "exec"  # This runs a program in a container (nova0.exec_protocol).
 
 
 class SourceState(StrEnum):

@@ -14,7 +14,7 @@ from nova0.cli.cloud import workflows
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure, NoCloud
 from nova0.cli.output import Progress
-from nova0.cli.servers import application_settings, host_view, platforms, servers
+from nova0.cli.servers import adding_images, application_settings, host_view, platforms, servers
 from nova0.disk_image.layout import ROOT_TAR
 from nova0.objects import oci
 from nova0.oci_registry import Pull, PullFailed, Reference
@@ -145,15 +145,9 @@ def _upload(cloud: Cloud, reference: Reference, credentials: str | None, progres
         pulled = Pull(reference, platforms.main_architecture(cloud), Path(directory))
         pulled.download(credentials, lambda size: progress.stage("pulling", f"{size / 1e6:.0f} MB"))
         attributes = {"name": reference.name, "disk_format": ROOT_TAR, "container_format": oci.ARCHIVE}
-        image_id: str = cloud.post("image", "/images", attributes | pulled.properties())["id"]
-        progress.stage("uploading")
-        try:
-            with pulled.archive().open("rb") as file:
-                cloud.put_bytes(f"/images/{image_id}/file", file)
-        except BaseException:
-            cloud.delete("image", f"/images/{image_id}")
-            raise
-    return image_id
+        attributes |= pulled.properties()
+        with pulled.archive().open("rb") as file:
+            return str(adding_images.add_pulled(cloud, file, attributes, progress)["id"])
 
 
 def _local_digest(cloud: Cloud, reference: Reference, credentials: str | None) -> str:

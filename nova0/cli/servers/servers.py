@@ -133,7 +133,7 @@ def is_pretended(cloud: Cloud, server_id: str) -> bool:
 def failed_action(cloud: Cloud, server_id: str) -> str:
     """Why the last thing that was asked of it failed; "" where it did not."""
     path = f"/servers/{server_id}/os-instance-actions"
-    actions = cloud.get("compute", path)["instanceActions"]
+    actions = [one for one in cloud.get("compute", path)["instanceActions"] if one["action"] != "exec"]
     if not actions or actions[0].get("message") != "Error":
         return ""
     headers = {"OpenStack-API-Version": "compute 2.84"}  # the first that tells details

@@ -33,7 +33,15 @@ from nova0.system import atomic_file
 from nova0.system.threads import offload
 
 HAS_A_DISK = on_a_host(VmState.ACTIVE, VmState.STOPPED, VmState.PAUSED, VmState.SUSPENDED, lock_blocks=False)
-_NOT_INHERITED = ("backup_type", "img_signature", "owner_specified.", "os_hash_", "cache_in_nova", "bittorrent")
+_NOT_INHERITED = (
+    "backup_type",
+    "img_signature",
+    "owner_specified.",
+    "os_hash_",
+    "cache_in_nova",
+    "bittorrent",
+    "img_unpack",
+)
 _NEXT_WITH_REBOOT = {"begin": "power_off", "power_off": "take", "export": "start", "start": "upload"}
 
 

@@ -31,6 +31,7 @@ from nova0.host.virt.supervised.driver import Guest
 from nova0.objects.errors import DriverError, NotRunning
 from nova0.objects.states import ConsoleKind
 from nova0.relay import PIECE, End, SocketEnd
+from nova0.system.threads import offload
 
 START_TIMEOUT_S = 30.0
 DRAIN_TIMEOUT_S = 1.0  # A background process may keep the output open after the program has exited.
@@ -79,7 +80,8 @@ class ContainerConsoles(GuestConsoles):
         ]
 
     def _has_file(self, guest: Guest, path: str) -> bool:
-        return os.path.lexists(f"/proc/{self._driver.init_pid(guest)}/root{path}")
+        """Look in another thread, because a FUSE file system of the container can take any time."""
+        return offload(os.path.lexists, f"/proc/{self._driver.init_pid(guest)}/root{path}")
 
     def _login(self, guest: Guest, login: Login, line: str) -> list[str]:
         if Setup.of(guest).is_application:
@@ -188,7 +190,7 @@ def _give_terminal(process: subprocess.Popen, owner: int) -> None:
         with suppress(OSError), ExitStack() as stack:
             # The container controls this descriptor, so it must be one of the container's own terminals.
             stack.callback(os.close, file := os.open(f"/proc/{machine.child_of(process.pid)}/fd/0", os.O_PATH))
-            found = os.fstat(file)
+            found = offload(os.fstat, file)
             is_terminal = stat.S_ISCHR(found.st_mode) and os.major(found.st_rdev) == _PTY_MAJOR
             if is_terminal and found.st_dev != os.stat("/dev/pts").st_dev:
                 if found.st_uid == 0:

@@ -18,6 +18,7 @@ const labels = () => [
   [t("Unshelve"), "unshelve"],
   [t("Rescue"), "rescue"],
   [t("Unrescue"), "unrescue"],
+  [t("Shell"), "exec"],
   [t("Lock"), "lock"],
   [t("Unlock"), "unlock"],
   [t("Rebuild"), "rebuild"],

@@ -6,7 +6,7 @@ import { t } from "../../language.js";
 import { useData } from "../../live.js";
 import { html } from "../../view.js";
 import { Card, Copyable, loaded } from "../../widgets.js";
-import { isOci } from "./drivers.js";
+import { CONTAINER, isOci, serverMode } from "./drivers.js";
 import { isFloating } from "./status.js";
 
 const DHCP_PLACEHOLDER = "198.18.0.0/22"; // A port has such an address until the LAN's DHCP server answers.
@@ -85,8 +85,8 @@ export function Connect({ server, image }) {
     const ssh = direct ? `ssh ${user}@${direct.address}` : forwarded && `ssh -p ${forwarded.host_port} ${user}@${forwarded.address}`;
     const login = isOci(server) ? html`<${Copyable} text=${`nova0 exec ${quoted(server.name)} -- COMMAND`} />
       <small>${t("The Shell tab opens a shell in the container, and the Output tab shows what its program prints.")}</small>`
-      : html`${addresses.length > 0 && html`<${Copyable} text=${ssh || `nova0 shell ${quoted(server.name)}`} />`}
-      ${!server.key_name && html`<small>${t("The server has no SSH key. Use a console to log in.")}</small>`}`;
+      : html`${(addresses.length > 0 || serverMode(server) === CONTAINER) && html`<${Copyable} text=${ssh || `nova0 shell ${quoted(server.name)}`} />`}
+      ${!server.key_name && serverMode(server) !== CONTAINER && html`<small>${t("The server has no SSH key. Use a console to log in.")}</small>`}`;
     return html`${login}
       <ul class="lines ruled labelled">
         ${!isOci(server) && html`<li><span class="muted">${t("User")}</span><code>${user}</code></li>`}

@@ -9,7 +9,7 @@ import { loaded, Menu, Screen, Tabs } from "../../widgets.js";
 import { Operations, useOperations } from "../../workflows.js";
 import { cellOf, useCells } from "../cells.js";
 import { actionLabel } from "./action_labels.js";
-import { isOci, supports, useDrivers } from "./drivers.js";
+import { CONTAINER, isOci, serverMode, supports, useDrivers } from "./drivers.js";
 import { History } from "./history.js";
 import { offeredFor } from "./operations.js";
 import { Ports } from "./ports.js";
@@ -79,6 +79,7 @@ function tabsOf(server) {
   return {
     "": [t("Summary"), Summary, same(`openstack server show ${id}`, `nova0 show ${id}`, `print(cloud.compute.get_server("${id}"))`)],
     screen: has("vnc_console") && [t("VNC console"), Console, same(`openstack console url show ${id}`, `nova0 vnc ${id} --url`, `print(cloud.compute.create_console("${id}", "novnc"))`)],
+    shell: has("serial_console") && serverMode(server) === CONTAINER && !isOci(server) && [t("Shell"), Console, same(null, `# nova0 shell --user root ${id}`, `print(cloud.session.post(cloud.compute.get_endpoint().split("/v2")[0] + "/nova0/v1/servers/${id}/shell").json())`)],
     serial: has("serial_console") && [isOci(server) ? t("Shell") : t("Serial console"), Console, same(`openstack console url show --serial ${id}`, `# nova0 console ${id}`, `print(cloud.compute.create_console("${id}", "serial"))`)],
     log: has("console_log") && [isOci(server) ? t("Output") : t("Log"), Log, same(`openstack console log show ${id}`, `nova0 log ${id}`, `print(cloud.compute.get_server_console_output("${id}"))`)],
     snapshots: supports(server, "server_snapshots") && [t("Snapshots"), Snapshots, same(null, `nova0 snapshot list ${id}`, `print(cloud.session.get(cloud.compute.get_endpoint().split("/v2")[0] + "/nova0/v1/servers/${id}/snapshots").json())`)],
@@ -101,7 +102,7 @@ export function Server({ id, words: [tab = "", ...words] }) {
     }
     const { server } = found;
     const cell = cellOf(server, cells);
-    const tabs = Object.entries(tabsOf(server)).filter(([word, offered]) => offered && !(cell && ["ports", "backups"].includes(word)));
+    const tabs = Object.entries(tabsOf(server)).filter(([word, offered]) => offered && !(cell && ["ports", "backups", "shell"].includes(word)));
     const [current, [, Tab, same]] = tabs.find(([word]) => word === tab) ?? tabs[0];
     const { first, more } = offeredFor(server);
     const actions = html`${first.map(([label, run, tone]) => html`<button key=${label} class=${tone} onClick=${run}>${label}</button>`)}
