@@ -31,7 +31,7 @@ from nova0.host.virt.supervised.driver import Guest
 from nova0.objects.errors import DriverError, NotRunning
 from nova0.objects.states import ConsoleKind
 from nova0.relay import PIECE, End, SocketEnd
-from nova0.system.threads import offload
+from nova0.system.threads import Aside
 
 START_TIMEOUT_S = 30.0
 DRAIN_TIMEOUT_S = 1.0  # A background process may keep the output open after the program has exited.
@@ -40,6 +40,7 @@ TERMINAL_POLLS = 500
 _PTY_MAJOR = 136
 _LOGIN_SCRIPT = Path(__file__).with_name("login.sh").read_text()
 _SHELL = Start(["/bin/sh"], terminal=True)
+_aside = Aside(4)  # A file of a container can block a thread, so the common pool must not be used.
 
 
 class ContainerConsoles(GuestConsoles):
@@ -80,8 +81,10 @@ class ContainerConsoles(GuestConsoles):
         ]
 
     def _has_file(self, guest: Guest, path: str) -> bool:
-        """Look in another thread, because a FUSE file system of the container can take any time."""
-        return offload(os.path.lexists, f"/proc/{self._driver.init_pid(guest)}/root{path}")
+        """Check in another process, because a FUSE file system of the container can block it forever."""
+        with suppress(DriverError):
+            return bool(machine.run("stat", f"/proc/{self._driver.init_pid(guest)}/root{path}"))
+        return False
 
     def _login(self, guest: Guest, login: Login, line: str) -> list[str]:
         if Setup.of(guest).is_application:
@@ -190,7 +193,7 @@ def _give_terminal(process: subprocess.Popen, owner: int) -> None:
         with suppress(OSError), ExitStack() as stack:
             # The container controls this descriptor, so it must be one of the container's own terminals.
             stack.callback(os.close, file := os.open(f"/proc/{machine.child_of(process.pid)}/fd/0", os.O_PATH))
-            found = offload(os.fstat, file)
+            found = _aside.offload(os.fstat, file)
             is_terminal = stat.S_ISCHR(found.st_mode) and os.major(found.st_rdev) == _PTY_MAJOR
             if is_terminal and found.st_dev != os.stat("/dev/pts").st_dev:
                 if found.st_uid == 0:
