@@ -1,0 +1,83 @@
+"""The confinement of a file server allows the setgid bit on the directories of its share, and nowhere else."""
+
+import os
+import stat
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from nova0.host.shares import confinement
+from tests.waiting import wait_until
+
+pytestmark = pytest.mark.root
+GROUP = 4321
+CONFINED = """
+import os, sys
+from nova0.host.shares import confinement
+from nova0.system import mounts
+mounts.enter_private_namespace()
+confinement.confine(sys.argv[1], sys.argv[2] == "ro")
+os.chdir(confinement.SOURCE)
+os.execvp("sh", ["sh", "-ec", sys.argv[3]])
+"""
+
+
+@pytest.fixture
+def shared(tmp_path):
+    (directory := tmp_path / "shared").mkdir()
+    os.chown(directory, 0, GROUP)
+    directory.chmod(0o2775)
+    return directory
+
+
+def confined(directory, script, access="rw"):
+    done = subprocess.run([sys.executable, "-c", CONFINED, directory, access, script], capture_output=True, text=True)
+    return done.returncode, done.stderr
+
+
+def mode(path):
+    return stat.S_IMODE(path.stat().st_mode)
+
+
+def test_the_directories_of_a_group_keep_the_setgid_bit(shared):
+    by_descriptor = f"{sys.executable} -c 'import os; os.fchmod(os.open(\"c\", 0), 0o2750)'"
+    assert confined(shared, f"mkdir a c; chmod g+w a; chmod 775 a; cp -a a b; {by_descriptor}") == (0, "")
+    assert [mode(shared / name) for name in "abc"] == [0o2775, 0o2775, 0o2750]
+
+    def users():
+        found = subprocess.run(["grep", "-ls", str(shared), *Path("/proc").glob("*/mountinfo")], capture_output=True)
+        return found.stdout
+
+    wait_until(lambda: not users(), "no process outlives the file server")
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "chmod 2755 file",
+        "chmod 4755 file",
+        "chmod 6755 directory",
+        "chmod 2755 ../../..{outside}",
+        "chmod 2755 {outside}",
+        "cd {outside}; chmod 2755 .",
+        "mknod zero c 1 5",
+        "{python} -c 'import os; os.fchmod(os.open(\"file\", 0), 0o2755)'",
+        "{python} -c 'import os; os.open(\"new\", os.O_CREAT, 0o2755)'",
+    ],
+)
+def test_nothing_else_gets_a_special_mode(shared, script):
+    (shared / "file").touch(0o600)
+    for directory in (shared / "directory", outside := shared.parent / "outside"):
+        directory.mkdir()
+        directory.chmod(0o700)
+    status, errors = confined(shared, script.format(outside=outside, python=sys.executable))
+    assert status and "Operation not permitted" in errors
+    assert {one.name: mode(one) for one in shared.iterdir()} == {"file": 0o600, "directory": 0o700}
+    assert mode(outside) == 0o700
+
+
+def test_a_read_only_share_keeps_its_modes(shared):
+    assert confined(shared, f"chmod 2777 {confinement.SOURCE} || chmod 2777 .", "ro")[0]
+    assert mode(shared) == 0o2775
