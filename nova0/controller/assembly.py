@@ -305,7 +305,7 @@ class Guests:
         return self._consoles.open(self._controller.bus, host, instance_uuid, kind, project_id)
 
     def check_share(self, share: Share) -> str:
-        return self._controller.bus.stub(ComputeAPI, share.host).check_share(share)
+        return self._controller.bus.stub(ComputeAPI, share.host or "").check_share(share)
 
     def screenshot(self, host: str, instance_uuid: str, project_id: str) -> bytes:
         """Raises as `console_log`."""

@@ -57,6 +57,8 @@ class Operation(StrEnum):
     SERVER_SNAPSHOTS = "server_snapshots"
     HOST_DIRECTORIES = "host_directories"
     USB_PASSTHROUGH = "usb_passthrough"
+    HOST_DEVICES = "host_devices"
+    NESTING = "nesting"
     OCI_IMAGES = "oci_images"
     ROOT_DISK_GROWTH = "root_disk_growth"
 
@@ -130,6 +132,8 @@ def required(spec: GuestSpec) -> tuple[Operation, ...]:
         Operation.PCI_PASSTHROUGH: spec.flavor.extra_specs.get("pci_passthrough:alias"),
         Operation.HOST_DIRECTORIES: any(one.kind == share.DIRECTORY for one in spec.shares),
         Operation.USB_PASSTHROUGH: any(one.kind == share.USB for one in spec.shares),
+        Operation.HOST_DEVICES: any(one.kind == share.DEVICE for one in spec.shares),
+        Operation.NESTING: any(one.kind == share.NESTING for one in spec.shares),
         Operation.OCI_IMAGES: oci.is_oci(spec.image_properties),
     }
     return tuple(operation for operation, is_used in used.items() if is_used)

@@ -1,7 +1,8 @@
-"""Describes a directory or a USB device of a host that a server uses."""
+"""Describes a directory or a device of a host that a server uses, or its permission to run nested containers."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Annotated, Literal
 
 import msgspec
@@ -9,7 +10,9 @@ from msgspec import Meta
 
 from nova0.objects.fields import HostName, Line, Name, Uuid
 
-DIRECTORY, USB = "directory", "usb"
+Kind = Literal["directory", "usb", "device", "nesting"]
+DIRECTORY, USB, DEVICE = "directory", "usb", "device"
+NESTING = "nesting"  # This is the kind, the name and the source of the share that permits nested containers.
 HINT = "share"  # This scheduler hint attaches shares to a new server, each as NAME[:PATH][:ro].
 MAX_SHARES = 16  # A server can have this many.
 
@@ -19,11 +22,16 @@ ShareName = Annotated[str, Meta(pattern=r"\A[A-Za-z0-9][A-Za-z0-9._-]{0,31}\Z")]
 class Share(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     id: Uuid
     name: ShareName
-    host: HostName
-    kind: Literal["directory", "usb"]
+    host: HostName | None  # Nesting belongs to no host.
+    kind: Kind
     source: Line  # This is a path on the host, or VENDOR:PRODUCT[:SERIAL].
     path: Name = ""  # A container has the directory or the device's serial port here.
     read_only: bool = False
+
+
+def on_hosts(shares: Iterable[Share]) -> list[Share]:
+    """Return the shares that keep a server on their host."""
+    return [one for one in shares if one.host]
 
 
 def is_mount_point(path: str) -> bool:

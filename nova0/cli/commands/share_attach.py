@@ -1,8 +1,11 @@
-"""Give a server a shared directory or USB device. The server then stays on that host.
+"""Give a server a shared directory or device, or switch on its nesting.
+
+A server with a directory or a device stays on that host.
 
 Example:
     $ nova0 share attach media jellyfin /media --read-only --restart
     jellyfin has the share media on /media (read-only)
+    $ nova0 share attach nesting box --restart
 """
 
 import argparse
@@ -17,7 +20,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     server_names.configure_one(parser)
     parser.add_argument("--restart", action="store_true", help="restart the server if it is running")
     parser.add_argument(
-        "path", nargs="?", default="", metavar="PATH", help="path in a container (default: /mnt/NAME or /dev/NAME)"
+        "path", nargs="?", default="", metavar="PATH", help="path in a container (default: /mnt/NAME, /dev/NAME for USB, or a character device's path on the host)",
     )
     parser.add_argument("--read-only", action="store_true", help="do not let the server write to the directory")
 

@@ -1,4 +1,4 @@
-"""Take a shared directory or USB device from a server.
+"""Take a shared directory or device from a server, or switch off its nesting.
 
 Example:
     $ nova0 share detach media jellyfin --restart

@@ -1,4 +1,4 @@
-"""List the shared directories and USB devices, and the servers that use them.
+"""List the shared directories and devices, the permissions for nesting, and the servers that use them.
 
 Example:
     $ nova0 share list

@@ -1,4 +1,4 @@
-"""Stop sharing a directory or a USB device. The files stay on the host.
+"""Stop sharing a directory or a device, or withdraw nesting. The files stay on the host.
 
 Example:
     $ nova0 share rm media

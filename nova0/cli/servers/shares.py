@@ -31,4 +31,6 @@ def describe(share: dict[str, Any]) -> str:
     name, access = share["name"], " (read-only)" if share["read_only"] else ""
     if share["path"]:
         return f"{name} on {share['path']}{access}"
+    if share["kind"] == "nesting":
+        return f"{name} (for Docker and Podman)"
     return f"{name} (USB)" if share["kind"] == "usb" else f"{name}{access}: mount -t virtiofs {name} /mnt"

@@ -1,4 +1,4 @@
-"""Stores the host directories and USB devices that projects may use. Call these functions inside a transaction.
+"""Stores the directories, devices and nesting that projects may use. Call these functions inside a transaction.
 
 An attachment is a copy of the share in the server's spec.
 """
@@ -17,14 +17,14 @@ from nova0.controller.scheduler.values.hints import as_list
 from nova0.objects.capabilities import CONTAINER, vm_mode
 from nova0.objects.instance import GuestSpec
 from nova0.objects.server_spec import ServerSpec
-from nova0.objects.share import DIRECTORY, HINT, MAX_SHARES, USB, Share, is_mount_point
+from nova0.objects.share import DEVICE, DIRECTORY, HINT, MAX_SHARES, NESTING, USB, Share, is_mount_point
 
 
 class ShareRow(Table):
     id = CharField(primary_key=True, default=new_id)
     project_id = CharField()
     name = CharField()
-    host = CharField()
+    host = CharField()  # It is empty for nesting.
     kind = CharField()
     source = TextField()
     read_only = BooleanField(default=False)
@@ -43,16 +43,35 @@ def servers_with(row: ShareRow) -> list[InstanceRow]:
     return [server for server in found if any(one.id == row.id for one in server.shown_spec.shares)]
 
 
+def check_read_only(kind: str, read_only: bool) -> None:
+    """Raise BadRequest if a share of this kind cannot be read-only."""
+    if read_only and kind != DIRECTORY:
+        what = {USB: "a USB device", DEVICE: "a device"}.get(kind, kind)
+        raise BadRequest(f"read_only: {what} cannot be read-only.")
+
+
 def attached(spec: GuestSpec, project_id: str, name: str, path: str = "", read_only: bool = False) -> tuple[Share, ...]:
     """Return a server's shares with one more, which is given by name or ID. Raise ApiError."""
     row = next(iter(ShareRow.where("project_id = ? AND (id = ? OR name = ?)", project_id, name, name)), None)
+    if row is None and name == NESTING:
+        raise BadRequest("The project may not use nesting. An administrator allows it with `nova0 share create nesting`.")
     if row is None:
         raise BadRequest(f"share: the project has no share {name:.80}. See `nova0 share list`.")
-    if row.kind == USB and read_only:
-        raise BadRequest("read_only: a USB device cannot be read-only.")
-    if vm_mode(spec.image_properties) == CONTAINER:
-        path = path or f"/{'mnt' if row.kind == DIRECTORY else 'dev'}/{row.name}"
-        if not is_mount_point(path) or (row.kind == USB and not path.startswith("/dev/")):
+    check_read_only(row.kind, read_only)
+    is_container = vm_mode(spec.image_properties) == CONTAINER
+    if row.kind == DEVICE and not is_container:
+        raise BadRequest(
+            f"Share {row.name} is a character device, which only a container can have. A virtual machine needs a USB "
+            "share or PCI passthrough."
+        )
+    if row.kind == NESTING:
+        if not is_container:
+            raise BadRequest("Nesting is only for containers. A virtual machine can run containers without it.")
+        if path:
+            raise BadRequest("path: nesting has no path.")
+    elif is_container:
+        path = path or {DIRECTORY: f"/mnt/{row.name}", USB: f"/dev/{row.name}"}.get(row.kind, row.source)
+        if not is_mount_point(path) or (row.kind != DIRECTORY and not path.startswith("/dev/")):
             raise BadRequest("path: give an absolute path such as /srv/data, or for a device one below /dev.")
     elif path:
         how = f", with `mount -t virtiofs {row.name} PATH`" if row.kind == DIRECTORY else ""
@@ -62,9 +81,10 @@ def attached(spec: GuestSpec, project_id: str, name: str, path: str = "", read_o
     for other in spec.shares:
         if other.id == row.id or (path and other.path == path):
             raise Conflict(f"The server already has the share {other.name}{f' on {other.path}' if path else ''}.")
-        if other.host != row.host:
+        if other.host and row.host and other.host != row.host:
             raise Conflict(f"The shares {other.name} and {row.name} are on different hosts.")
-    share = replace(msgspec.convert(row, Share, from_attributes=True), path=path, read_only=read_only or row.read_only)
+    stored = {"id": row.id, "name": row.name, "host": row.host or None, "kind": row.kind, "source": row.source}
+    share = replace(msgspec.convert(stored, Share), path=path, read_only=read_only or row.read_only)
     if why := obstacle(share, ""):
         raise Conflict(f"Share {row.name} {why}.")
     return (*spec.shares, share)
@@ -82,10 +102,10 @@ def with_hinted(spec: ServerSpec, project_id: str, count: int) -> ServerSpec:
 
 def obstacle(share: Share, uuid: str) -> str:
     """Return why a server cannot have a share now, as the end of a sentence, or nothing."""
-    row, host = ShareRow.one("id", share.id), HostRow.one("host", share.host)
+    row, host = ShareRow.one("id", share.id), HostRow.one("host", share.host or "")
     if row is None:
         return "was deleted"
-    if host is None or host.forced_down:
+    if share.host and (host is None or host.forced_down):
         return "is on a host that is fenced or has left the cluster"
     others = [one.name for one in servers_with(row) if one.uuid != uuid] if share.kind == USB else []
     return f"is attached to server {others[0]}" if others else ""

@@ -43,7 +43,7 @@ CARRY_OVER: Hook[[Comparison], Iterator[str]] = Hook("carry_over_revocations")
 KINDS = (
     "passwords, users, projects, expiry times, roles, tokens, EC2 keys, application credentials, trusts, key pairs, "
     "certificates, VPN clients, a parent cloud's link, shared images, volume transfers, the ACLs of secrets, "
-    "identity providers with their rules, shared directories and USB devices, "
+    "identity providers with their rules, shared directories and devices, nesting, "
     "shared DNS zones, TSIG keys, alert and backup destinations, and public S3 ACLs"
 )
 _LOGIN_COLUMNS = ("password_hash", "token_series", "tokens_not_before", "options")
@@ -195,4 +195,5 @@ class _Comparison(Comparison):
         for old, new in self.pairs(shares.ShareRow, "id"):
             if new is None:
                 shares.withdraw(old)
-                yield f"share {old.name} of {old.host}:{old.source} is revoked, and is detached from its servers"
+                where = f" of {old.host}:{old.source}" if old.host else ""
+                yield f"share {old.name}{where} is revoked, and is detached from its servers"

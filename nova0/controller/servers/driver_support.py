@@ -10,6 +10,7 @@ from nova0.controller.hosts import host_records
 from nova0.objects import pci
 from nova0.objects.capabilities import NO_VOLUMES, Capabilities, Operation, mode_name, serving, vm_mode
 from nova0.objects.image import ImageRef
+from nova0.objects.share import on_hosts
 
 _BY_KIND = {
     "attach_interface": Operation.ATTACH_INTERFACE,
@@ -41,11 +42,12 @@ _NOT_WITH_SHARES = dict.fromkeys(("migrate", "live_migrate", "evacuate", "cell_m
 
 def driver_of(row: InstanceRow) -> Capabilities | None:
     """Return the driver of a server. Return None if it has no host, or if the host reports no capabilities."""
-    return serving(_drivers_of_host(row), vm_mode(row.spec.image_properties))
+    return serving(drivers_of(row.host), vm_mode(row.spec.image_properties))
 
 
-def _drivers_of_host(row: InstanceRow) -> tuple[Capabilities, ...]:
-    reported = host_records.reported("drivers", HostRow.host == row.host).get(row.host, ()) if row.host else ()
+def drivers_of(host: str | None) -> tuple[Capabilities, ...]:
+    """Return the drivers that a host has reported."""
+    reported = host_records.reported("drivers", HostRow.host == host).get(host, ()) if host else ()
     try:
         return msgspec.convert(reported, tuple[Capabilities, ...])
     except msgspec.ValidationError:  # The scheduler logs an unreadable report.
@@ -74,10 +76,10 @@ def require(row: InstanceRow, operation: Operation) -> None:
 
 def require_for(row: InstanceRow, kind: str) -> None:
     """Raise Unimplemented if the server's driver cannot run an operation of this kind."""
-    if kind in _NOT_WITH_SHARES and (names := ", ".join(one.name for one in row.spec.shares)):
+    if kind in _NOT_WITH_SHARES and (names := ", ".join(one.name for one in on_hosts(row.spec.shares))):
         raise Conflict(
-            f"Instance {row.uuid} cannot {_NOT_WITH_SHARES[kind]}, because it uses a directory or a USB device of its "
-            f"host ({names}). Run `nova0 share detach` first."
+            f"Instance {row.uuid} cannot {_NOT_WITH_SHARES[kind]}, because it uses a character device, a directory "
+            f"or a USB device of its host ({names}). Run `nova0 share detach` first."
         )
     if kind == "attach_volume":
         if (driver := driver_of(row)) and driver.volume_kind == NO_VOLUMES:
@@ -94,7 +96,7 @@ def require_for(row: InstanceRow, kind: str) -> None:
 def check_same_mode(row: InstanceRow, image: ImageRef) -> None:
     """Raise BadRequest if the image is for another kind of guest, because a server keeps its driver."""
     has, wanted = vm_mode(row.spec.image_properties), vm_mode(image.properties)
-    if has != wanted and (driver := driver_of(row)) and driver != serving(_drivers_of_host(row), wanted):
+    if has != wanted and (driver := driver_of(row)) and driver != serving(drivers_of(row.host), wanted):
         raise BadRequest(
             f"Image {image.id} is for {mode_name(wanted)}, but the server's {driver.driver} driver runs "
             f"{mode_name(has)}. Create a new server from the image instead."

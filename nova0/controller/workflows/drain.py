@@ -25,6 +25,7 @@ from nova0.controller.volume import attachments, work
 from nova0.controller.volume.scheduler import takeover
 from nova0.controller.volume.service import volume_actions
 from nova0.controller.volume.tables import VolumeRow
+from nova0.objects.share import on_hosts
 from nova0.objects.states import VmState
 
 BUSY_TIMEOUT_S = 3600.0  # The limit on waiting for a task that someone else started on a server.
@@ -133,7 +134,7 @@ class Drain(Workflow[DrainState]):
             if self._started(server_actions.shelve_offload, id):
                 return "offloaded", ""
             return "restarted" if cold and state == VmState.ACTIVE else "moved", server.host or ""
-        elif server.spec.shares and state != VmState.SHELVED:
+        elif on_hosts(server.spec.shares) and state != VmState.SHELVED:
             self._start(server_actions.migrate, id)  # The refusal names the shares, and a restart would not help.
         elif cold or state == VmState.STOPPED:
             self._start(server_actions.migrate, id)

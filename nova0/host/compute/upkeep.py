@@ -17,7 +17,7 @@ from nova0.mesh.errors import MeshError
 from nova0.objects.errors import DriverError, NetworkError
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
-from nova0.objects.share import USB
+from nova0.objects.share import DEVICE, USB
 from nova0.objects.states import PowerState
 from nova0.system.clock import until_next
 from nova0.system.tasks import Tasks
@@ -105,8 +105,8 @@ class Upkeep:
                 volume.attachment_id not in connected and volume.attachment_id not in record.direct
                 for volume in record.instance.volumes
             )
-            has_usb = any(share.kind == USB for share in record.instance.shares)
-            if taps or cut_off or has_usb or record.uuid in self._broken or not guests.driver.intact(record.uuid):
+            has_device = any(share.kind in (USB, DEVICE) for share in record.instance.shares)
+            if taps or cut_off or has_device or record.uuid in self._broken or not guests.driver.intact(record.uuid):
                 self._mend(record, taps)
             if not cut_off and not guests.locks.held(record.uuid) and guests.volumes.local.pending(record):
                 self._switches.spawn(self._open_local_volumes, record.uuid)

@@ -1,1 +1,1 @@
-"""Gives guests access to the directories and USB devices of their host. See decision 59."""
+"""Gives guests access to the directories and devices of their host. See decision 59."""

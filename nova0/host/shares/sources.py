@@ -6,16 +6,16 @@ import os
 from collections.abc import Iterable
 from pathlib import Path
 
-from oslo_config import cfg
+from oslo_config import cfg, types
 
 from nova0.config import CONF, declare
 from nova0.host.image import cache
-from nova0.host.shares import usb
+from nova0.host.shares import devices, usb
 from nova0.host.volumes import backends
 from nova0.objects.errors import DriverError
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
-from nova0.objects.share import DIRECTORY, USB, Share
+from nova0.objects.share import DEVICE, DIRECTORY, USB, Share, on_hosts
 from nova0.system.threads import offload
 
 declare(
@@ -24,9 +24,18 @@ declare(
             "shareable_directories",
             default=["/srv", "/mnt", "/media"],
             help="Directories of this host that `nova0 share create` may share, including their subdirectories.",
-        )
+        ),
+        cfg.ListOpt(
+            "shareable_devices",
+            default=[],
+            item_type=types.String(regex=r"\A([0-9]+:([0-9]+|\*)|[A-Za-z][\w.-]*)\Z"),
+            help="Character devices of this host that `nova0 share create` may share in addition to GPU render nodes, "
+            "TUN, FUSE and USB serial adapters. An entry is a class in /sys/class, MAJOR:MINOR or MAJOR:*.",
+        ),
     ]
 )
+# The kernel reserves these numbers for TUN, FUSE, ttyACM, ttyUSB and the render nodes of GPUs.
+_ALWAYS_SHAREABLE = {"10:200", "10:229", "166:*", "188:*", *(f"226:{minor}" for minor in range(128, 192))}
 
 
 def resolve(share: Share, state_dir: Path) -> str:
@@ -36,6 +45,9 @@ def resolve(share: Share, state_dir: Path) -> str:
             return device.id.removesuffix(":")
         connected = ", ".join(f"{one.id.removesuffix(':')} ({one.product})" for one in usb.devices()) or "none"
         raise DriverError(one_line(f"{share.source} does not match exactly one USB device. Connected: {connected}"))
+    if share.kind == DEVICE:
+        _device_number(share)
+        return share.source  # A link such as /dev/serial/by-id/... is followed again whenever the device is attached.
     path, what = Path(os.path.realpath(share.source)), f"the directory of share {share.name}"
     if not any(path.is_relative_to(os.path.realpath(one)) for one in CONF.shareable_directories):
         raise DriverError(f"{what} is not below the host's shareable_directories: extend that option in its nova0.conf")
@@ -48,20 +60,55 @@ def resolve(share: Share, state_dir: Path) -> str:
     return str(path)
 
 
+def _is_shareable(number: int | None) -> bool:
+    return number is not None and bool({*_ALWAYS_SHAREABLE, *CONF.shareable_devices} & {*devices.names_of(number)})
+
+
+def _device_number(share: Share) -> int:
+    """Return the current number of a shared character device. Raise DriverError if it is missing or not shareable."""
+    number, what = devices.number_of(share.source), f"the device of share {share.name}"
+    if os.path.isdir(share.source):
+        inside = sorted(str(one) for one in Path(share.source).glob("*") if _is_shareable(devices.number_of(one)))
+        advice = f"share one of its devices: {', '.join(inside[:8])}" if inside else "it has no shareable device"
+        raise DriverError(one_line(f"{what} is a directory: {advice}"))
+    if number is None:
+        raise DriverError(f"{what} is missing or is not a character device: plug it in, or load its kernel module")
+    if not _is_shareable(number):
+        raise DriverError(
+            f"{what} is not a GPU render node, TUN, FUSE or a USB serial adapter: to allow it, add "
+            f"{devices.names_of(number)[0]} to shareable_devices in the host's nova0.conf"
+        )
+    return number
+
+
+def device_numbers(shares: Iterable[Share]) -> dict[str, int]:
+    """Return the numbers of the character devices that are present and shareable, by share ID."""
+    numbers = {one.id: devices.number_of(one.source) for one in shares if one.kind == DEVICE}
+    return {id: number for id, number in numbers.items() if number is not None and _is_shareable(number)}
+
+
 def check(shares: Iterable[Share], host: str, state_dir: Path) -> None:
-    """Raise DriverError if a guest must not start with these shares. A USB device may be plugged in later."""
-    for share in shares:
+    """Raise DriverError if a guest must not start with these shares. A device may be plugged in later."""
+    for share in on_hosts(shares):
         if share.host != host:
             raise DriverError(f"share {share.name} is on another host: detach it")
         if share.kind == DIRECTORY and offload(resolve, share, state_dir) != share.source:
             raise DriverError(f"the path of share {share.name} now contains a symbolic link: share it again")
+        if share.kind == DEVICE and os.path.exists(share.source):
+            _device_number(share)
 
 
 def missing_devices(uuid: str, shares: Iterable[Share]) -> list[Trouble]:
-    """Return a health issue for each USB device of a server that is not connected."""
-    remedy = "plug it in, and unplug any identical device"
-    return [
-        Trouble(what=f"the USB device of share {one.name} is missing", remedy=remedy, server=uuid)
-        for one in shares
-        if one.kind == USB and usb.find(one.source) is None
-    ]
+    """Return a health issue for each device of a server that is not connected, or that must not be shared."""
+    found = []
+    for share in shares:
+        if share.kind == USB and usb.find(share.source) is None:
+            remedy = "plug it in, and unplug any identical device"
+            found.append(Trouble(what=f"the USB device of share {share.name} is missing", remedy=remedy, server=uuid))
+        elif share.kind == DEVICE:
+            try:
+                _device_number(share)
+            except DriverError as error:
+                what, _, remedy = error.message.partition(": ")
+                found.append(Trouble(what=what, remedy=remedy, server=uuid))
+    return found

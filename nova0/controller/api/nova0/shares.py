@@ -1,4 +1,4 @@
-"""Serves the host directories and USB devices that are shared with projects. See docs/how-to/shares.md."""
+"""Serves the host directories, devices and nesting that are shared with projects. See docs/how-to/shares.md."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def index(request: Request) -> dict[str, Any]:
     "/shares",
     needs="admin",
     success=201,
-    body=v.wrapped("share", _FIELDS, ["name", "project_id", "host", "source"]),
+    body=v.wrapped("share", _FIELDS, ["name", "project_id", "source"]),
     also=(409,),
     returns={"share": object},
 )
@@ -77,4 +77,4 @@ def _view(request: Request, row: ShareRow, servers: list[InstanceRow]) -> dict[s
         if one.id == row.id
     ]
     shown = {name: getattr(row, name) for name in ("id", "kind", *_FIELDS)} | {"attachments": attachments}
-    return shown if request.context.is_admin else shown | {"host": None, "source": None}
+    return shown | {"host": row.host or None} if request.context.is_admin else shown | {"host": None, "source": None}

@@ -85,7 +85,7 @@ def withdraw_shares(store: Store, evicted: Collection[str]) -> None:
     """Delete the shares of evicted and forgotten hosts, so that the next machine of that name exposes no files."""
 
     def orphaned() -> list[shares.ShareRow]:
-        unknown = shares.ShareRow.where("host NOT IN (SELECT host FROM host)")
+        unknown = shares.ShareRow.where("host != '' AND host NOT IN (SELECT host FROM host)")
         return unknown + [
             row for row in shares.ShareRow.where("host IN (SELECT host FROM host)") if row.host in evicted
         ]

@@ -1,4 +1,4 @@
-"""Shares host directories and USB devices with projects, and attaches them to servers."""
+"""Shares host directories, devices and nesting with projects, and attaches them to servers."""
 
 from __future__ import annotations
 
@@ -14,11 +14,12 @@ from nova0.controller.db.base_table import new_id
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.db.identity_tables import ProjectRow
 from nova0.controller.errors import BadRequest, Conflict, NotFound, Unimplemented
-from nova0.controller.servers import instances, server_actions
+from nova0.controller.servers import driver_support, instances, server_actions
 from nova0.mesh.errors import MeshError
 from nova0.objects import fields
+from nova0.objects.capabilities import Operation
 from nova0.objects.errors import DriverError
-from nova0.objects.share import USB, Share
+from nova0.objects.share import DEVICE, NESTING, USB, Kind, Share, is_mount_point
 
 
 @service_call("compute GET /shares", needs="reader", resource="share")
@@ -30,25 +31,14 @@ def visible(caller: Caller) -> list[tuple[ShareRow, list[InstanceRow]]]:
 
 
 @service_call("compute POST /shares", needs="admin", resource="share")
-def create(caller: Caller, *, name: str, project_id: str, host: str, source: str, read_only: bool = False) -> ShareRow:
-    """Share a directory, given by its absolute path, or a USB device, given as VENDOR:PRODUCT[:SERIAL]."""
-    if is_usb := not source.startswith("/"):
-        if not re.fullmatch("[0-9a-fA-F]{4}:[0-9a-fA-F]{4}(:.{1,128})?", source):
-            raise BadRequest("source: give an absolute path, or the ID of a USB device as `lsusb` prints it.")
-        if read_only:
-            raise BadRequest("read_only: a USB device cannot be read-only.")
-        source = source[:9].lower() + source[9:]
-    if caller.store.read(lambda: HostRow.one("host", host)) is None:
-        raise BadRequest(f"host: there is no host {host}. See `nova0 hosts`.")
-    try:
-        share = fields.checked(
-            Share(id=new_id(), name=name, host=host, kind="usb" if is_usb else "directory", source=source)
-        )
-        source = caller.services.guests.check_share(share)
-    except (msgspec.ValidationError, DriverError) as error:
-        raise BadRequest(f"source: {host}: {error}.") from None
-    except MeshError as error:
-        raise Conflict(f"{host} cannot check the share ({error.message}). Start or upgrade nova0 there.") from None
+def create(caller: Caller, *, name: str, project_id: str, host: str = "", source: str, read_only: bool = False) -> ShareRow:
+    """Share a directory or a character device by its path, a USB device as VENDOR:PRODUCT[:SERIAL], or "nesting"."""
+    kind, source = _parse(source)
+    shares.check_read_only(kind, read_only)
+    if kind != NESTING:
+        source = _check_on_host(caller, Share(id=new_id(), name=name, host=host, kind=kind, source=source))
+    elif host or name != NESTING:
+        raise BadRequest("Nesting is allowed on all hosts and has a fixed name: use `nova0 share create nesting`.")
 
     def record() -> ShareRow:
         if ProjectRow.one("id", project_id) is None:
@@ -58,11 +48,46 @@ def create(caller: Caller, *, name: str, project_id: str, host: str, source: str
         if other := ShareRow.get_or_none(host=host, kind=USB, source=source):
             raise Conflict(f"source: the device is already shared as {other.name}.")
         row: ShareRow = ShareRow.create(
-            project_id=project_id, name=name, host=host, kind=share.kind, source=source, read_only=read_only
+            project_id=project_id, name=name, host=host, kind=kind, source=source, read_only=read_only
         )
         return row
 
     return caller.store.write(record)
+
+
+def _parse(source: str) -> tuple[Kind, str]:
+    """Return the kind of a share and its normalized source. Raise BadRequest."""
+    if source == NESTING:
+        return "nesting", source
+    if re.fullmatch("[0-9a-fA-F]{4}:[0-9a-fA-F]{4}(:.{1,128})?", source):
+        return "usb", source[:9].lower() + source[9:]
+    if not source.startswith("/"):
+        raise BadRequest("source: give an absolute path, or the ID of a USB device as `lsusb` prints it.")
+    if not re.match(r"/dev(/(?!shm(/|$))|$)", source):  # /dev/shm holds ordinary files.
+        return "directory", source
+    if not is_mount_point(source := source.rstrip("/")):
+        raise BadRequest("source: give the path of a device, such as /dev/net/tun, in at most 255 characters.")
+    return "device", source
+
+
+def _check_on_host(caller: Caller, share: Share) -> str:
+    """Return the exact form of a share's source, which its host must have and be willing to share. Raise ApiError."""
+    if not (host := share.host):
+        raise BadRequest("host: name the host that has the directory or the device. See `nova0 hosts`.")
+    if caller.store.read(lambda: HostRow.one("host", host)) is None:
+        raise BadRequest(f"host: there is no host {host}. See `nova0 hosts`.")
+    drivers = caller.store.read(lambda: driver_support.drivers_of(host))
+    if share.kind == DEVICE and not any(Operation.HOST_DEVICES in one.operations for one in drivers):
+        raise Conflict(
+            f"{host} does not support host devices, which are for containers. Upgrade nova0 there, or add lxc to its "
+            "compute_driver."
+        )
+    try:
+        return caller.services.guests.check_share(fields.checked(share))
+    except (msgspec.ValidationError, DriverError) as error:
+        raise BadRequest(f"source: {host}: {error}.") from None
+    except MeshError as error:
+        raise Conflict(f"{host} cannot check the share ({error.message}). Start or upgrade nova0 there.") from None
 
 
 @service_call("compute DELETE /shares/{id}", needs="admin", resource="share")

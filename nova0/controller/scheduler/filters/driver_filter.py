@@ -7,6 +7,7 @@ from nova0.controller.scheduler.hosts.host_view import HostView
 from nova0.controller.scheduler.request import Request
 from nova0.objects.capabilities import EXTERNAL, MOUNT, NO_VOLUMES, mode_name, serving
 from nova0.objects.nodes import CLASS_PREFIX
+from nova0.objects.share import on_hosts
 
 _NOT_ON_NODES = {"vlan": "VLAN networks (use a flat network)", "qos": "bandwidth limits"}
 _OTHER_FLAVORS = (
@@ -26,9 +27,11 @@ class DriverFilter(Filter):
 
     def lack(self, host: HostView, request: Request) -> tuple[float, str]:
         """Return the reason, ranking a host with the right kind of driver above one without."""
-        if elsewhere := [one.name for one in request.shares if one.host != host.host]:
+        if elsewhere := [one.name for one in on_hosts(request.shares) if one.host != host.host]:
             return 0, f"{host.host} does not have the share {elsewhere[0]}"
         if not host.state.drivers:  # Release 0.1.0 reports no capabilities.
+            if request.shares:
+                return 0, f"{host.host} needs an upgrade for the share {request.shares[0].name}"
             return 0, f"{host.host} needs an upgrade to receive snapshots" if request.has_snapshots else ""
         needs = request.driver_needs
         if (driver := serving(host.state.drivers, needs.vm_mode)) is None:

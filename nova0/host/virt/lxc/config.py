@@ -6,6 +6,7 @@ from pathlib import Path
 
 from nova0.host.virt.lxc.helper import LXC_PATH
 from nova0.objects.instance import Instance
+from nova0.objects.share import NESTING
 
 IDS = 65536  # Each container has this many user and group IDs.
 CGROUPS = Path("/sys/fs/cgroup")
@@ -31,6 +32,11 @@ def has_apparmor() -> bool:
         return APPARMOR_ENABLED.read_text().startswith("Y")
     except OSError:
         return False
+
+
+def nests(instance: Instance) -> bool:
+    """Return whether a container may run containers of its own."""
+    return any(one.kind == NESTING for one in instance.shares)
 
 
 def confinement() -> str:

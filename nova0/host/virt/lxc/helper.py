@@ -13,7 +13,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from nova0.host.shares import confinement, usb
+from nova0.host.shares import confinement, devices, usb
 from nova0.host.virt.lxc import addressing, volume_mount
 from nova0.host.virt.lxc.namespaces import Container, in_child, run
 from nova0.system import mounts
@@ -36,6 +36,7 @@ def main(directory: str, action: str, pid: str = "", subject: str = "") -> None:
         "start": lambda: _start(container, setup),
         "network": lambda: addressing.configure(container, setup, subject),
         "usb": lambda: _plug_devices(container, setup),
+        "devices": lambda: _mount_device_nodes(container, setup),
         "attach": lambda: _mount_volume(container, setup, subject),
         "detach": lambda: container.unmount(setup["volumes"][subject]["path"]),
     }
@@ -60,6 +61,7 @@ def _start(container: Container, setup: Setup) -> None:
     for _, step in sorted(work, key=lambda one: one[0]):  # A mount comes before those below it.
         step()
     _plug_devices(container, setup)
+    _mount_device_nodes(container, setup)
     with suppress(FileExistsError):
         os.mknod(STARTED)
 
@@ -121,6 +123,14 @@ def _plug_devices(container: Container, setup: Setup) -> None:
             for node in nodes:
                 container.mount(node, node)
                 os.chown(node, setup["first_id"] + setup["uid"], -1)
+
+
+def _mount_device_nodes(container: Container, setup: Setup) -> None:
+    """Mount the private nodes that the driver has created for the shared character devices that are present."""
+    uuid = os.path.basename(os.getcwd())
+    for share in setup["shares"]:
+        if (node := devices.node(uuid, share["id"])).exists():
+            container.mount(str(node), share["path"])
 
 
 def _prepare_application(container: Container, setup: Setup) -> None:

@@ -1,4 +1,4 @@
-// The host directories and USB devices that projects may use, and the card with the shares of one server.
+// The host directories, devices and nesting that projects may use, and the card with the shares of one server.
 import { compute, identity, may, nova0, session } from "../api.js";
 import { ask, attempt, confirmDelete } from "../dialog.js";
 import { byName, options, quoted } from "../format.js";
@@ -16,21 +16,24 @@ const SAME = {
 };
 
 export const listShares = () => nova0.list("/shares", "shares");
-export const isUsb = (share) => share.kind === "usb";
+const isUsb = (share) => share.kind === "usb";
+export const isDirectory = (share) => share.kind === "directory";
+export const isNesting = (share) => share.kind === "nesting";
 export const isFree = (share) => !isUsb(share) || !share.attachments.length;
-export const featureOf = (share) => (isUsb(share) ? "usb_passthrough" : "host_directories");
-export const defaultPath = (share) => `/${isUsb(share) ? "dev" : "mnt"}/${share.name}`;
-export const shareKind = (share) => (isUsb(share) ? t("USB device") : share.read_only ? t("Read-only directory") : t("Directory"));
+export const featureOf = (share) => ({ usb: "usb_passthrough", device: "host_devices", nesting: "nesting" })[share.kind] ?? "host_directories";
+export const defaultPath = (share) => (share.kind === "device" ? share.source ?? t("As on the host") : `/${isUsb(share) ? "dev" : "mnt"}/${share.name}`);
+export const shareKind = (share) => ({ usb: t("USB device"), device: t("Character device"), nesting: t("Docker and Podman in a container") })[share.kind]
+  ?? (share.read_only ? t("Read-only directory") : t("Directory"));
 const attachmentOf = (share, server) => share.attachments.find((one) => one.server_id === server.id);
 const mayChange = (server) => may("member") && isIdleIn(server, "ACTIVE ERROR SHELVED_OFFLOADED SHUTOFF");
 const canAttach = (share, server) => mayChange(server) && share.project_id === server.tenant_id && isFree(share) && !attachmentOf(share, server)
-  && supports(server, featureOf(share)) && (!hostOf(server) || hostOf(server) === share.host);
+  && supports(server, featureOf(share)) && (isNesting(share) || !hostOf(server) || hostOf(server) === share.host);
 const restartField = (server) => server.status === "ACTIVE"
   && { name: "restart", label: t("Restart the server now"), type: "checkbox", required: true, hint: t("The shares of a running server change only with a restart.") };
 
 /** Returns why shares keep a server on its host, or an empty string. */
 export function whyPinned(server, shares) {
-  const names = shares.filter((one) => attachmentOf(one, server)).map((one) => one.name).join(", ");
+  const names = shares.filter((one) => !isNesting(one) && attachmentOf(one, server)).map((one) => one.name).join(", ");
   return names && t("The server cannot move to another host until these shares are detached: {names}", { names });
 }
 
@@ -40,7 +43,7 @@ async function create(projects) {
     title: t("Create a share"),
     fields: [
       { name: "name", label: t("Name"), maxlength: 32, placeholder: "media" },
-      { name: "source", label: t("Directory or USB device"), placeholder: "/srv/media", hint: t("Enter a path below /srv, /mnt, /media or the host's shareable_directories, or VENDOR:PRODUCT[:SERIAL] of a USB device.") },
+      { name: "source", label: t("Directory or device"), placeholder: "/srv/media", hint: t("Enter a path below /srv, /mnt, /media or the host's shareable_directories, a device such as /dev/dri/renderD128 or /dev/net/tun, or VENDOR:PRODUCT[:SERIAL] of a USB device.") },
       { name: "host", label: t("Host"), options: services.map(({ host }) => [host, host]).sort() },
       { name: "project_id", label: t("Project"), options: options(byName(projects)), initial: session.value?.project.id },
       { name: "read_only", label: t("Read-only"), type: "checkbox" },
@@ -49,18 +52,27 @@ async function create(projects) {
   });
 }
 
+function allowNesting(projects) {
+  ask({
+    title: t("Allow nesting"),
+    text: t("The project's containers can then run Docker or Podman, which exposes more of the host's kernel to them."),
+    fields: [{ name: "project_id", label: t("Project"), options: options(byName(projects)), initial: session.value?.project.id }],
+    run: (values) => nova0.post("/shares", { share: { ...values, name: "nesting", source: "nesting" } }),
+  });
+}
+
 /** Asks which of `shares` to attach to which of `candidates`. */
 function attach(shares, candidates) {
   ask({
     title: t("Attach a share"),
-    text: t("A server with a share stays on the share's host."),
+    text: !shares.every(isNesting) && t("A server with a directory or a device stays on its host."),
     fields({ name, server: id }) {
       const [share, server] = [shares.find((one) => one.id === name) ?? shares[0], candidates.find((one) => one.id === id) ?? candidates[0]];
       return [
         { name: "name", label: t("Share"), options: shares.map((one) => [one.id, `${one.name} (${shareKind(one)})`]) },
         { name: "server", label: t("Server"), options: options(candidates) },
-        serverMode(server) === CONTAINER && { name: "path", label: t("Path in the container"), placeholder: defaultPath(share), optional: true },
-        !isUsb(share) && !share.read_only && { name: "read_only", label: t("Read-only"), type: "checkbox" },
+        serverMode(server) === CONTAINER && !isNesting(share) && { name: "path", label: t("Path in the container"), placeholder: defaultPath(share), optional: true },
+        isDirectory(share) && !share.read_only && { name: "read_only", label: t("Read-only"), type: "checkbox" },
         restartField(server),
       ];
     },
@@ -92,7 +104,7 @@ export function ServerShares({ server }) {
   ];
   return html`<${Card} title=${t("Shares")} icon="shares" actions=${free.length > 0 && html`<button onClick=${() => attach(free, [server])}>${t("Attach a share")}</button>`}>
     <${Table} brief label=${t("Shares")} columns=${columns} rows=${attached} empty=${{ title: t("No shares attached.") }} />
-    ${attached.filter((one) => !one.path && !isUsb(one)).map((one) => html`<${Copyable} key=${one.id} text=${`mount -t virtiofs ${quoted(one.name)} /mnt`} />`)}
+    ${attached.filter((one) => !one.path && isDirectory(one)).map((one) => html`<${Copyable} key=${one.id} text=${`mount -t virtiofs ${quoted(one.name)} /mnt`} />`)}
     ${attached.length > 0 && html`<small>${whyPinned(server, data)}</small>`}
   <//>`;
 }
@@ -102,12 +114,12 @@ export default function Shares() {
   const state = useData(["shares", "servers"], listShares);
   const projects = useData(["identity"], async () => (may("admin") ? identity.list("/projects", "projects") : [])).data;
   const all = servers.use().data ?? [];
-  const remove = (one) => confirmDelete(t("Delete this share?"), t("{name} is no longer shared. Files stay on the host.", one), () => nova0.delete(`/shares/${one.id}`));
+  const remove = (one) => confirmDelete(t("Delete this share?"), isNesting(one) ? t("The project can no longer use nesting.") : t("{name} is no longer shared. Files stay on the host.", one), () => nova0.delete(`/shares/${one.id}`));
   const columns = [
     { title: t("Name"), class: "main", text: (one) => one.name, cell: (one) => html`${one.name}<small class="narrow">${shareKind(one)}</small>` },
     { title: t("Kind"), class: "wide", cell: shareKind },
     may("admin") && { title: t("Host"), class: "wide", cell: (one) => one.host },
-    may("admin") && { title: t("Directory or USB device"), class: "wide", cell: (one) => one.source },
+    may("admin") && { title: t("Directory or device"), class: "wide", cell: (one) => one.source },
     may("admin") && { title: t("Project"), class: "wide", cell: (one) => projects?.find(({ id }) => id === one.project_id)?.name },
     { title: t("Servers"), class: "prose", cell: (share) => share.attachments.map((one, at) => html`${at > 0 && ", "}<a href="#/servers/${one.server_id}">${one.server}</a>`) },
     may("member") && buttonsColumn((share) => [
@@ -115,8 +127,9 @@ export default function Shares() {
       may("admin") && !share.attachments.length && [t("Delete"), () => remove(share), "destructive"],
     ]),
   ];
-  const actions = may("admin") && html`<button class="primary" disabled=${!projects} onClick=${attempt(() => create(projects))}>${t("Create a share")}</button>`;
-  const empty = { icon: "shares", title: t("No shares yet."), text: t("An administrator can share a host's directory or USB device with a project.") };
+  const actions = may("admin") && html`<button disabled=${!projects} onClick=${() => allowNesting(projects)}>${t("Allow nesting")}</button>
+    <button class="primary" disabled=${!projects} onClick=${attempt(() => create(projects))}>${t("Create a share")}</button>`;
+  const empty = { icon: "shares", title: t("No shares yet."), text: t("An administrator can share a host's directory or device with a project.") };
   return html`<${Screen} title=${t("Shares")} actions=${actions} same=${SAME}>
     ${loaded(state, (rows) => html`<${Table} label=${t("Shares")} columns=${columns} rows=${rows} empty=${empty} />`)}
   <//>`;
