@@ -442,5 +442,5 @@ class ComputeAPI(Surface):
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def check_share(self, share: Share) -> Line:  # type: ignore[empty-body]
-        """Return the real path of a directory or the full ID of a USB device. Raises DriverError if the host does not
-        have it or does not share it."""
+        """Return the real path of a directory, the path of a character device or the full ID of a USB device. Raises
+        DriverError if the host does not have it or does not share it."""

@@ -1,4 +1,4 @@
-"""Real containers use the host's character devices, and real guests use a directory that has the setgid bit."""
+"""Real containers use character devices and nesting, and real guests use a directory that has the setgid bit."""
 
 import os
 import shutil
@@ -117,6 +117,19 @@ def test_a_device_is_followed_by_its_link_and_its_old_numbers_are_revoked(lab, b
         plug(minor)
         wait_until(lambda minor=minor: lab.shell("app", "stat -c %T /dev/stick", check=False) == str(minor))
         assert lab.shell("app", "head -c 3 /dev/stick | wc -c") == "3"
+
+
+@pytest.mark.supports("lxc", "nesting")
+def test_only_a_container_with_nesting_can_start_a_container(lab):
+    runtime = "unshare -mpf sh -ec 'mount -o rbind / /mnt; cd /mnt; pivot_root . mnt; mount -t proc proc proc; echo $$'"
+    assert "share create nesting" in lab.refusal("lab1", "launch", "tiny-container", "box", "--nesting")
+    lab.do("share", "create", "nesting")
+    lab.launch("tiny-container", "box", "--nesting")
+    assert "nesting" in lab.do("show", "box")
+    assert lab.shell("box", f"echo kept >/root/data; {runtime}") == "1"
+    lab.do("share", "detach", "nesting", "box", "--restart")
+    wait_until(lambda: lab.shell("box", "cat /root/data", check=False) == "kept", "the container has restarted")
+    assert "Operation not permitted" in lab.shell("box", f"{runtime} 2>&1; true")
 
 
 @pytest.mark.parametrize("image", ["tiny", "tiny-container"])

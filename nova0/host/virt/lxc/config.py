@@ -7,6 +7,7 @@ from pathlib import Path
 from nova0.host.virt.lxc.helper import LXC_PATH
 from nova0.objects.instance import Instance
 from nova0.objects.share import NESTING
+from nova0.system import atomic_file
 
 IDS = 65536  # Each container has this many user and group IDs.
 CGROUPS = Path("/sys/fs/cgroup")
@@ -37,6 +38,18 @@ def has_apparmor() -> bool:
 def nests(instance: Instance) -> bool:
     """Return whether a container may run containers of its own."""
     return any(one.kind == NESTING for one in instance.shares)
+
+
+def restrict_nesting(instance: Instance, directory: Path) -> str:
+    """Write the seccomp profile of a container without nesting, and return the setting that replaces the common one.
+
+    Container runtimes need pivot_root. systemd sandboxes its services without that call if it fails.
+    """
+    if nests(instance):
+        return ""
+    profile = directory / "seccomp"
+    atomic_file.write(profile, f"{SECCOMP_PROFILE.read_text()}\n[all]\npivot_root errno 1\n")
+    return f"lxc.seccomp.profile = {profile}\n"
 
 
 def confinement() -> str:
