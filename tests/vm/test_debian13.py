@@ -118,6 +118,23 @@ def test_containers_are_limited_and_isolated():
     assert subprocess.run([FRESH, "--vm", "--before", before, *command], check=False).returncode == 0
 
 
+@pytest.mark.timeout(7200)
+@pytest.mark.supports("lxc", "nesting", "host_devices")
+def test_only_containers_with_the_shares_run_compose_and_open_tun_also_after_a_reboot():
+    """Set NOVA0_TEST_TREE to a name to keep the prepared tree for the next run."""
+    install = (
+        f"apt-get update -q && {INSTALL} python3-venv lxc e2fsprogs mmdebstrap && python3 -m venv /opt/nova0 && "
+        "systemctl mask libvirtd libvirt-guests lxc lxc-net && /opt/nova0/bin/pip install -q . && "
+        "/opt/nova0/bin/nova0 image build tiny --container --output /srv && "
+        "tests/vm/debian13_docker_image.sh /srv/docker.tar"
+    )
+    command = ["/opt/nova0/bin/python", "-m", "tests.vm.debian13_nesting"]
+    before = f"[ -e /srv/docker.tar ] || {{ {install}; }} && {' '.join(command)}"
+    tree = ["--in", name] if (name := os.environ.get("NOVA0_TEST_TREE")) else []
+    words = ["--vm", *tree, "--before", before, *command]
+    assert subprocess.run([FRESH, *words], check=False).returncode == 0
+
+
 @pytest.mark.supports("libvirt", "pci_passthrough")
 def test_pci_devices_are_passed_through_and_never_given_to_two_servers():
     words = ["--vm", "--iommu", "--before", "scripts/demo --prepare"]
