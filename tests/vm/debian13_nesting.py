@@ -28,7 +28,9 @@ from tests.waiting import wait_until
 
 STATE = Path("/var/lib/nova0-nesting")
 NESTING = Share(id=str(uuid.UUID(int=1)), name="nesting", host=None, kind="nesting", source="nesting")
-TUN = Share(id=str(uuid.UUID(int=2)), name="tun", host="fresh", kind="device", source="/dev/net/tun", path="/dev/net/tun")
+TUN = Share(
+    id=str(uuid.UUID(int=2)), name="tun", host="fresh", kind="device", source="/dev/net/tun", path="/dev/net/tun"
+)
 TIMEOUT_S = 1200
 
 
@@ -67,7 +69,8 @@ class Container:
         return done
 
     def check(self, script):
-        assert (done := self.run(script)).returncode == 0, self.console()
+        done = self.run(script)
+        assert done.returncode == 0, self.console()
         return done.stdout.strip()
 
     def wait_for(self, script):
@@ -107,7 +110,8 @@ def check_no_nesting(box):
 
 def check_nesting(box):
     box.wait_for("busybox wget -T 20 -qO- http://172.17.0.1:8080/ | grep from-the-backend")
-    assert "(enforce)" in box.check("cat /proc/1/attr/current")
+    # The container's own AppArmor namespace hides the profile from it.
+    assert "(enforce)" in Path("/proc", box.driver.init_pid(box.driver.guest(box.uuid)), "attr/current").read_text()
     assert int(box.check("cat /proc/1/uid_map").split()[1]) > 65535
     assert box.check("podman run --rm busybox:local busybox echo from-podman") == "from-podman"
 

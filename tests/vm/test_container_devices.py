@@ -87,6 +87,7 @@ def test_containers_share_the_tun_device_and_the_hosts_node_stays_as_it_is(lab):
     assert own and not any(one.exists() for one in own)
 
 
+@pytest.mark.full
 def test_a_device_is_followed_by_its_link_and_its_old_numbers_are_revoked(lab, by_id):
     def plug(minor):
         (by_id / "tty").unlink(missing_ok=True)
