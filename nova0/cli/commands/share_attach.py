@@ -20,7 +20,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
     server_names.configure_one(parser)
     parser.add_argument("--restart", action="store_true", help="restart the server if it is running")
     parser.add_argument(
-        "path", nargs="?", default="", metavar="PATH", help="path in a container (default: /mnt/NAME, /dev/NAME for USB, or a character device's path on the host)",
+        "path",
+        nargs="?",
+        default="",
+        metavar="PATH",
+        help="path in a container (default: /mnt/NAME, /dev/NAME for USB, or a device's own path)",
     )
     parser.add_argument("--read-only", action="store_true", help="do not let the server write to the directory")
 

@@ -22,7 +22,9 @@ JSON = True
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NAME", help="share name")
-    parser.add_argument("source", nargs="?", metavar="SOURCE", help="an absolute path, or VENDOR:PRODUCT[:SERIAL] of a USB device")
+    parser.add_argument(
+        "source", nargs="?", metavar="SOURCE", help="an absolute path, or VENDOR:PRODUCT[:SERIAL] of a USB device"
+    )
     parser.add_argument("--host", help="the host that has it (default: the only host)")
     parser.add_argument("--project", help="the project that may use it (default: your own)")
     parser.add_argument("--read-only", action="store_true", help="let no server write to the directory")

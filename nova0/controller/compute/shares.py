@@ -54,7 +54,9 @@ def attached(spec: GuestSpec, project_id: str, name: str, path: str = "", read_o
     """Return a server's shares with one more, which is given by name or ID. Raise ApiError."""
     row = next(iter(ShareRow.where("project_id = ? AND (id = ? OR name = ?)", project_id, name, name)), None)
     if row is None and name == NESTING:
-        raise BadRequest("The project may not use nesting. An administrator allows it with `nova0 share create nesting`.")
+        raise BadRequest(
+            "The project may not use nesting. An administrator allows it with `nova0 share create nesting`."
+        )
     if row is None:
         raise BadRequest(f"share: the project has no share {name:.80}. See `nova0 share list`.")
     check_read_only(row.kind, read_only)

@@ -26,7 +26,13 @@ _METHODS = {
     Operation.SERIAL_CONSOLE: "consoles",
     Operation.VNC_CONSOLE: "consoles",
 }
-_NEVER_INFERRED = (Operation.HOST_DIRECTORIES, Operation.USB_PASSTHROUGH, Operation.HOST_DEVICES, Operation.NESTING, Operation.OCI_IMAGES,)
+_NEVER_INFERRED = (
+    Operation.HOST_DIRECTORIES,
+    Operation.USB_PASSTHROUGH,
+    Operation.HOST_DEVICES,
+    Operation.NESTING,
+    Operation.OCI_IMAGES,
+)
 
 
 @cache

@@ -31,7 +31,9 @@ def visible(caller: Caller) -> list[tuple[ShareRow, list[InstanceRow]]]:
 
 
 @service_call("compute POST /shares", needs="admin", resource="share")
-def create(caller: Caller, *, name: str, project_id: str, host: str = "", source: str, read_only: bool = False) -> ShareRow:
+def create(
+    caller: Caller, *, name: str, project_id: str, host: str = "", source: str, read_only: bool = False
+) -> ShareRow:
     """Share a directory or a character device by its path, a USB device as VENDOR:PRODUCT[:SERIAL], or "nesting"."""
     kind, source = _parse(source)
     shares.check_read_only(kind, read_only)
