@@ -85,6 +85,7 @@ nav:
       - how-to/oci-updates.md
       - how-to/oci-registries.md
       - how-to/shares.md
+      - how-to/docker-in-a-container.md
       - how-to/snapshots.md
       - how-to/user-mode-linux.md
       - how-to/pci-passthrough.md

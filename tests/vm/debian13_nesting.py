@@ -43,7 +43,7 @@ class Container:
         path = self.disks.base
         digest = hashlib.sha512(path.name.encode()).hexdigest()
         image = ImageRef(id=path.stem, name=path.stem, size=path.stat().st_size, sha512=digest, disk_format="root-tar")
-        flavor = Flavor(flavor_id="1", name="small", vcpus=2, memory_mb=1024, root_gb=4)
+        flavor = Flavor(flavor_id="1", name="small", vcpus=2, memory_mb=1024 if self.name == "box" else 64, root_gb=4)
         names = {"name": self.name, "hostname": self.name, "project_id": "p", "user_id": "u"}
         self.instance = Instance(uuid=self.uuid, generation=1, flavor=flavor, image=image, shares=shares, **names)
         self.driver.define(self.instance, self.disks)
@@ -98,6 +98,15 @@ def check_snapshot(box):
     assert box.check("cat /root/data") == "good"
 
 
+def check_shared_image_and_memory_limit(box):
+    assert " overlay " in box.check("grep ' / ' /proc/mounts")
+    assert box.driver.counters()[box.uuid].file_systems
+    box.run("tail /dev/zero")
+    box.stop()  # No check has run meanwhile, so the hook of LXC must report the kill.
+    assert "out of memory" in box.console() and "nova0 resize" in box.driver.troubles()[0].remedy
+    box.start()
+
+
 def check_no_nesting(box):
     box.wait_for_docker()
     for engine in ("docker", "podman"):
@@ -139,6 +148,7 @@ def main():
         check_nesting(box)
         return 0
     check_snapshot(plain)
+    check_shared_image_and_memory_limit(plain)
     check_no_nesting(box)
     box.stop()
     box.define(NESTING)

@@ -11,12 +11,14 @@ import pytest
 from msgspec.structs import replace
 
 from nova0 import oci_layout
+from nova0.config import CONF
 from nova0.host.virt.driver import GuestDisks
 from nova0.host.virt.driver_loader import load_driver
-from nova0.host.virt.lxc import disks, images, overlay
+from nova0.host.virt.lxc import config, disks, images, overlay
 from nova0.host.virt.supervised import machine
 from nova0.objects.errors import DriverError, ImageUnusable, NoSpace
 from nova0.objects.image import SHARE_FILES_PROPERTY, ImageRef
+from nova0.objects.share import Share
 from nova0.objects.states import PowerState
 from tests import oci
 from tests.unit.virt.driver_contract import an_instance
@@ -79,6 +81,9 @@ class Host:
         instance = replace(an_instance(number, flavor=FLAVOR), image=image, **changes)
         self.driver.define(instance, GuestDisks(directory=self.common(instance), base=file, base_format="raw"))
         self.driver.start(instance.uuid)
+        if kind == "bare":  # Its first process creates the links to BusyBox, and then mounts /run.
+            mounts = Path("/proc", self.driver.init_pid(self.driver.guest(instance.uuid)), "mounts")
+            wait_until(lambda: " /run " in mounts.read_text(), "the container has its programs")
         return instance
 
     def common(self, instance):
@@ -133,7 +138,7 @@ def test_containers_share_one_image_without_seeing_each_others_changes(host, mon
     assert link.samefile(other) and len(run("losetup", "--associated", str(link)).splitlines()) == 1
     host.shell(first, "echo mine >/spool/npm; rm /data")
     assert host.shell(second, "cat /spool/npm; stat -c %u /data") == "kept33"
-    assert host.driver.first_id + 4000 * overlay.IDS <= overlay.IMAGE_OWNER
+    assert host.driver.first_id + 4000 * config.IDS <= overlay.IMAGE_OWNER
 
     monkeypatch.setattr(images, "MAX_UNUSED_S", 0)
     cache = host.driver.directory / "_images"
@@ -189,6 +194,36 @@ def test_an_image_that_is_too_large_or_damaged_is_refused_with_the_cause(host, t
     for kind in host.archives:
         with pytest.raises(NoSpace, match=r"does not fit into 1 GiB.*--disk"):
             host.start(1, kind)
+
+
+def test_nesting_moves_the_disk_and_a_restored_snapshot_off_the_overlay(host):
+    def file_system():
+        return host.shell(one, "cat /file; awk '$2 == \"/\" { print $3 }' /proc/mounts").split()
+
+    one = host.start(1)
+    host.shell(one, "echo kept >/file")
+    assert file_system() == ["kept", "overlay"]
+    host.driver.snapshots(one, [host.common(one)]).create({"one": Path("disk.qcow2")})
+    host.driver.cut_power(one.uuid)
+    nesting = Share(id=one.uuid, name="nesting", host=None, kind="nesting", source="nesting")
+    one = host.start(1, uuid=one.uuid, shares=(nesting,))
+    assert file_system() == ["kept", "ext4"]
+    host.driver.cut_power(one.uuid)
+    host.driver.snapshots(one, [host.common(one)]).restore("one", Path("disk.qcow2"), 1)
+    host.driver.start(one.uuid)
+    assert file_system() == ["kept", "ext4"]
+
+
+@pytest.mark.parametrize(("is_upgraded", "option"), [(False, None), (True, None), (True, True), (False, False)])
+def test_an_upgraded_host_keeps_allowing_pivot_root_by_default(tmp_path, archives, is_upgraded, option, request):
+    if is_upgraded:
+        (tmp_path / "lxc/_images").mkdir(parents=True)
+    CONF.set_override("restrict_nesting", option)
+    request.addfinalizer(lambda: CONF.clear_override("restrict_nesting"))
+    Host(tmp_path, archives).driver.close()
+    request.addfinalizer((host := Host(tmp_path, archives)).driver.sweep)
+    script = "unshare -m sh -c 'mount -o rbind / /mnt; cd /mnt; pivot_root . mnt' 2>&1; true"
+    assert ("not permitted" in host.shell(host.start(1), script)) == (not is_upgraded if option is None else option)
 
 
 def test_a_missing_image_is_named(host):

@@ -121,7 +121,10 @@ def configure_server(parser: argparse.ArgumentParser) -> None:
         "--share",
         action="append",
         metavar="NAME[:PATH][:ro]",
-        help="attach a host directory or a USB device; repeatable",
+        help="attach a host directory or device; repeatable",
+    )
+    parser.add_argument(
+        "--nesting", action="store_true", help="let a container run Docker or Podman, if an administrator allows it"
     )
     parser.add_argument(
         "--start-order", type=number.whole(0), metavar="N", help="position after a host's reboot, lowest first"

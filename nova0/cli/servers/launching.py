@@ -30,6 +30,7 @@ from nova0.objects.capabilities import CONTAINER, vm_mode
 from nova0.objects.image import WARNING_PROPERTY
 from nova0.objects.instant import SERVER_PROPERTY, SPARE, SSH_READY_NOTE
 from nova0.objects.server_properties import START_DELAY, START_ORDER, for_mount
+from nova0.objects.share import NESTING
 
 STAGE_OF_TASK = {
     None: "scheduling",
@@ -119,7 +120,10 @@ def create(
             body.setdefault("metadata", {})[name] = str(value)
     for text in getattr(args, "attached_volumes", None) or ():
         _add_volume(cloud, body, text, takes_path=is_pulled or is_container or vm_mode(image) == CONTAINER)
-    hints = {"os:scheduler_hints": {"share": args.share}} if getattr(args, "share", None) else {}
+    shares = list(getattr(args, "share", None) or ())
+    if getattr(args, "nesting", False) and NESTING not in shares:
+        shares.append(NESTING)
+    hints = {"os:scheduler_hints": {"share": shares}} if shares else {}
     if is_pulled:
         image = applications.image_for(cloud, args.image, args.registry_user, progress or Progress(quiet=True))
     elif is_missing and is_container:

@@ -36,11 +36,13 @@ class ChangeShares(Replacement[ReplacementState]):
         """Accept `attach` with the arguments of `shares.attached` or `detach` with a name or ID, and `restart`."""
         if "attach" in body:
             wanted = shares.attached(row.spec, row.project_id, **body["attach"])
-            if row.host not in (None, wanted[-1].host):
+            if wanted[-1].host and row.host not in (None, wanted[-1].host):
                 raise Conflict(
                     f"Share {wanted[-1].name} is on another host than the server. Have an administrator run `nova0 "
                     "migrate` to that host, or create a server with `nova0 launch --share`."
                 )
+            if row.host and not driver_support.drivers_of(row.host):  # Release 0.1.0 reports no capabilities.
+                raise Conflict("The server's host does not support shares or nesting. Upgrade nova0 there.")
             for operation in capabilities.required(replace(row.spec, shares=wanted)):
                 driver_support.require(row, operation)
         else:

@@ -4,12 +4,27 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from oslo_config import cfg
+
+from nova0.config import CONF, declare
 from nova0.host.virt.lxc.helper import LXC_PATH
+from nova0.host.virt.lxc.overlay import IDS as IDS
 from nova0.objects.instance import Instance
 from nova0.objects.share import NESTING
 from nova0.system import atomic_file
 
-IDS = 65536  # Each container has this many user and group IDs.
+declare(
+    [
+        cfg.BoolOpt(
+            "restrict_nesting",
+            help="Keep containers without the share `nesting` from running Docker, Podman and other programs that call "
+            "pivot_root. By default, this is enabled unless the host had containers before release 0.4.0. A change "
+            "applies when a container is next launched, rebuilt, resized or moved, or its shares change.",
+        )
+    ]
+)
+
+NESTING_DEFAULT = "_restrict-nesting"  # This file in the driver's directory has the option's default.
 CGROUPS = Path("/sys/fs/cgroup")
 APPARMOR_ENABLED = Path("/sys/module/apparmor/parameters/enabled")
 CONTROLLERS = ("cpu", "memory", "pids")
@@ -38,6 +53,13 @@ def has_apparmor() -> bool:
 def nests(instance: Instance) -> bool:
     """Return whether a container may run containers of its own."""
     return any(one.kind == NESTING for one in instance.shares)
+
+
+def restricts_nesting(directory: Path) -> bool:
+    """Return whether containers need the share for nesting. The first call records the default in the directory."""
+    if not (default := directory / NESTING_DEFAULT).exists():
+        atomic_file.write(default, str(not any(directory.iterdir())))
+    return default.read_text() == "True" if CONF.restrict_nesting is None else bool(CONF.restrict_nesting)
 
 
 def restrict_nesting(instance: Instance, directory: Path) -> str:

@@ -33,7 +33,7 @@ class ContainerControl(SupervisedDriver):
             raise DriverError("the container is rebooting: try again")
         return pid
 
-    def run_helper(self, guest: Guest, action: str, subject: str = "") -> None:
+    def run_helper(self, guest: Guest, action: str, subject: str = "", timeout_s: float = files.TIMEOUT_S) -> None:
         """Apply a part of a running container's setup. `helper.main` lists the actions."""
         command = programs.python_module(helper.__name__)
-        machine.run(*command, guest.directory, action, self.init_pid(guest), subject, timeout_s=files.TIMEOUT_S)
+        machine.run(*command, guest.directory, action, self.init_pid(guest), subject, timeout_s=timeout_s)

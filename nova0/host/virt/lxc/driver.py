@@ -23,7 +23,7 @@ from msgspec.structs import replace
 
 from nova0.disk_image import layout
 from nova0.drivers.findings import Look
-from nova0.host.shares import sources, usb
+from nova0.host.shares import devices, sources, usb
 from nova0.host.virt.driver import GuestDisks, disk_name
 from nova0.host.virt.lxc import application, config, counters, disk_copies, helper, images, out_of_memory
 from nova0.host.virt.lxc import disks as files
@@ -71,6 +71,8 @@ class LxcDriver(ContainerControl):
             Operation.BACKUP,
             Operation.HOST_DIRECTORIES,
             Operation.USB_PASSTHROUGH,
+            Operation.HOST_DEVICES,
+            Operation.NESTING,
             Operation.OCI_IMAGES,
             Operation.SHELVE,
             Operation.RESIZE,
@@ -90,7 +92,7 @@ class LxcDriver(ContainerControl):
     }
     first_id: ClassVar[int] = 0x7000_0000  # Neither systemd nor useradd allocates IDs this high.
     ids_per_guest: ClassVar[int] = config.IDS
-    _version = "0"
+    _version, _restricts_nesting = "0", True
 
     def __init__(self, host: str, cluster_id: str, state_dir: Path, **addresses: str) -> None:
         super().__init__(host, cluster_id, state_dir, **addresses)
@@ -124,6 +126,8 @@ class LxcDriver(ContainerControl):
 
     def open(self) -> list[str]:
         notes = super().open()
+        with self.step("recording the default of restrict_nesting"):
+            self._restricts_nesting = config.restricts_nesting(self.directory)
         with self.step("reading the version of LXC"):
             found = re.match(r"\d+(\.\d+)*", machine.run("lxc-start", "--version"))
         self._version = found[0] if found else "0"
@@ -149,16 +153,20 @@ class LxcDriver(ContainerControl):
                 )
         if any(one.kind == DIRECTORY for one in setup.shares) and shutil.which("bindfs") is None:
             raise DriverError(f"host directories in containers need bindfs: {install_hint('bindfs')}")
+        nests = config.nests(instance)  # Docker cannot store its own overlays on an overlay.
         if not disk.exists():
             archive, is_received = self.source_of_root(instance, disks)
             if instance.image and not is_received:
-                notes = self._images.create_disk(instance.image, archive, disk, size_gb, owner, may_overlay=True)
+                notes = self._images.create_disk(instance.image, archive, disk, size_gb, owner, may_overlay=not nests)
             else:
                 notes = files.unpack(archive, disk, size_gb, owner)
             if is_received:
                 offload(archive.unlink)
             with suppress(OSError), open(guest.directory / monitor.LOG, "a") as log:
                 log.writelines(f"nova0: warning: in the image, {note}\r\n" for note in notes)
+        elif nests and files.image_of(disk):
+            files.repack(disk, disk, size_gb, owner)
+            files.release_images(guest.directory)
         (guest.directory / out_of_memory.REMEDY).unlink(missing_ok=True)
         text, arguments = config.text(instance, owner), []
         if oci.is_oci(instance.image_properties):
@@ -169,6 +177,8 @@ class LxcDriver(ContainerControl):
             text += application.configure(instance, process, setup, guest.directory)
             arguments = [process.restart, *process.command]
         setup.save(guest)
+        if self._restricts_nesting:
+            text += offload(config.restrict_nesting, instance, guest.directory)
         offload(atomic_file.write, guest.directory / "config", text)
         self._write_ports(guest, map(_port_line, instance.ports))
         return [*files.PRIVATE_MOUNTS, str(_HERE / "start.sh"), disk.name, helper.LXC_PATH, *arguments]
@@ -180,6 +190,7 @@ class LxcDriver(ContainerControl):
         with self.step(f"starting guest {uuid}"):
             setup, started = Setup.of(guest), guest.directory / helper.STARTED
             sources.check(setup.shares, self.host, self.state_dir)
+            devices.update(uuid, sources.device_numbers(setup.shares))
             if setup.is_application:
                 text = application.resolve_user(
                     setup, partial(files.read, guest.directory / setup.disk, setup.first_id)
@@ -273,9 +284,15 @@ class LxcDriver(ContainerControl):
         return offload(counters.of_all, [guest for guest in self._guests.values() if guest.monitor])
 
     def mend(self, uuid: str, taps: list[str]) -> list[str]:
-        """Give the container the USB devices that were plugged in again, whose new nodes still belong to root."""
+        """Give the container the devices that were plugged in again. New USB nodes still belong to root."""
         guest = self.guest(uuid)
-        with self.step(f"attaching USB devices to guest {uuid}"):
+        with self.step(f"attaching devices to guest {uuid}"):
+            if devices.update(uuid, sources.device_numbers(Setup.of(guest).shares)):
+                try:
+                    self.run_helper(guest, "devices", timeout_s=machine.TIMEOUT_S)
+                except DriverError:
+                    devices.update(uuid, {})  # The next check tries again.
+                    raise
             if any(not self._owns(guest, node) for node in _usb_nodes(guest)):
                 self.run_helper(guest, "usb")
         return []
@@ -299,6 +316,7 @@ class LxcDriver(ContainerControl):
 
     def sweep(self) -> list[str]:
         offload(shutil.rmtree, self._images.directory, ignore_errors=True)
+        (self.directory / config.NESTING_DEFAULT).unlink(missing_ok=True)
         return super().sweep()
 
     def grow_disk(self, copy: Path, size_gb: int) -> None:
@@ -364,7 +382,8 @@ class LxcDriver(ContainerControl):
         offload(atomic_file.write, guest.directory / counters.PORTS, "".join(f"{line}\n" for line in lines))
 
     def stopped(self, guest: Guest) -> None:
-        """Delete the veth pairs that the kernel would delete only later, and take back the USB devices."""
+        """Delete the veth pairs that the kernel would delete only later, and take back the shared devices."""
+        devices.update(guest.uuid, {})
         was_requested = self._stop_requests.pop(guest.uuid, None) is not None or guest.is_killed
         if not was_requested and (remedy := out_of_memory.remedy_if_recent(guest.directory, time.time() - OOM_CAUSE_S)):
             guest.reason = f"the container ran {out_of_memory.WHAT}: {remedy}"

@@ -141,5 +141,9 @@ def _prepare_application(container: Container, setup: Setup) -> None:
             os.unlink(path)
         os.write(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o644), text.encode())
     os.makedirs(setup["directory"], exist_ok=True)
+    for path in setup.get("volume_paths", ()):
+        with suppress(OSError):  # The image has that path.
+            os.makedirs(path)
+            os.chown(path, setup["uid"], setup["gid"])
     with suppress(OSError):  # Many programs open /dev/stdout again.
         os.chown("/dev/console", setup["uid"], -1)

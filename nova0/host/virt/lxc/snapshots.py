@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
+from nova0.host.virt.lxc import config
 from nova0.host.virt.lxc import disks as files
 from nova0.host.virt.lxc.control import ContainerControl
 from nova0.host.virt.lxc.disk_copies import DiskCopies
@@ -42,7 +43,7 @@ class ContainerSnapshots(CopiedSnapshots):
         with self._driver.step(f"restoring a snapshot of guest {guest.uuid}"):
             if not copy.exists():
                 files.unpack(self.file(name), disk, size_gb, owner)
-            elif copy.stat().st_size >= size_gb * GIB:
+            elif copy.stat().st_size >= size_gb * GIB and not (config.nests(self.instance) and files.image_of(copy)):
                 files.clone(copy, disk)
             else:
                 files.repack(copy, disk, size_gb, owner)

@@ -15,7 +15,7 @@ import { commands, CUSTOM, fits, isIso, launch, minDisk, NEW_VOLUME, previewUser
 import { marked, MOUNT, sizeFields, startFields, versionOf } from "./server/choices.js";
 import { LanIsMissing } from "./server/connect.js";
 import { CONTAINER, INSTANT, kindLabel, OCI, runsOci, VM } from "./server/drivers.js";
-import { defaultPath, isUsb, shareKind } from "./shares.js";
+import { defaultPath, isDirectory, isNesting, shareKind } from "./shares.js";
 
 const PREVIEW_DELAY_MS = 500;
 
@@ -127,9 +127,9 @@ function Shares({ values: { offeredShares, shares, isContainer }, choose }) {
     <div class="tiles scrolling">${offeredShares.map((one) => html`<${Tile} key=${one.id} type="checkbox" checked=${isChosen(one)} title=${one.name} text=${shareKind(one)}
       mark=${html`<span class="mark"><${Icon} name="shares" /></span>`} onChange=${() => (isChosen(one) ? choose({ shares: others(one) }) : set(one, { path: "", readOnly: false }))} />`)}</div>
     ${shares.map((one) => html`
-      ${isContainer && html`<${Field} label=${t("Path of {name}", one)} placeholder=${defaultPath(one)} pattern="/.+" optional value=${one.path} onInput=${(event) => set(one, { path: event.target.value })} />`}
-      ${!isUsb(one) && !one.read_only && html`<${Field} label=${t("Attach {name} read-only", one)} type="checkbox" checked=${one.readOnly} onChange=${(event) => set(one, { readOnly: event.target.checked })} />`}`)}
-    <small>${t("A server with a share stays on the share's host.")}</small>
+      ${isContainer && !isNesting(one) && html`<${Field} label=${t("Path of {name}", one)} placeholder=${defaultPath(one)} pattern="/.+" optional value=${one.path} onInput=${(event) => set(one, { path: event.target.value })} />`}
+      ${isDirectory(one) && !one.read_only && html`<${Field} label=${t("Attach {name} read-only", one)} type="checkbox" checked=${one.readOnly} onChange=${(event) => set(one, { readOnly: event.target.checked })} />`}`)}
+    <small>${t("A server with a directory or a device stays on its host.")}</small>
   <//>`;
 }
 

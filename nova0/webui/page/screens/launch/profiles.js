@@ -36,6 +36,9 @@ function shareOf(text, shares) {
   return { id: named(shares, name)?.id, path, readOnly: Boolean(readOnly) };
 }
 
+/** Returns the options of a profile. The form lists nesting among the shares. */
+const entriesOf = ({ nesting, ...rest }) => Object.entries(nesting ? { ...rest, share: [...new Set([rest.share ?? [], "nesting"].flat())] } : rest);
+
 /** Returns the choices that an option makes in the form, or null if the form cannot express the option. */
 function choicesFor(option, value, data, { kinds, kind }) {
   const [text, list] = [String(value), [value].flat().map(String)];
@@ -88,7 +91,7 @@ function unapplied(profile, data, values) {
     const { id, path, readOnly } = shareOf(String(text), data.shares);
     return !values.shares.some((one) => one.id === id && (one.path || !path) && (one.readOnly || !readOnly));
   }
-  return Object.fromEntries(Object.entries(profile.options).flatMap(([option, value]) => {
+  return Object.fromEntries(entriesOf(profile.options).flatMap(([option, value]) => {
     if (option === "share") return [[option, [value].flat().filter(lacksShare)]];
     const choices = choicesFor(option, value, data, values);
     const isApplied = choices && option in current && (option !== "flavor" || choices.flavor === values.flavor.id) && (option !== "key" || !choices.key || values.key);
@@ -101,7 +104,7 @@ const described = (stored) => optionWords({ ...stored, ...("user-data" in stored
 export function Profiles({ data, values, chosen, choose }) {
   const profile = data.profiles.find((one) => one.id === chosen.profile);
   function apply({ target: { value: id } }) {
-    const stored = Object.entries(data.profiles.find((one) => one.id === id)?.options ?? {});
+    const stored = entriesOf(data.profiles.find((one) => one.id === id)?.options ?? {});
     const choices = Object.assign({}, ...stored.map(([option, value]) => choicesFor(option, value, data, values)));
     const cleared = Object.fromEntries((chosen.fromProfile ?? []).map((key) => [key, undefined]));
     choose({ ...cleared, ...choices, profile: id, fromProfile: Object.keys(choices).filter((key) => key !== "image") });

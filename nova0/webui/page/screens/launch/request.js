@@ -5,7 +5,7 @@ import { base64, byName, EXPIRES_AT, expiry, nameOf, quoted } from "../../format
 import { t } from "../../language.js";
 import { bootableImages, bySize, flavorOfSize, isOwn, MOUNT, mountProperties, startProperties } from "../server/choices.js";
 import { canRun, CONTAINER, hasHosts, imageKind, imageSupports, INSTANT, INSTANT_PROPERTY, isEnabled, modeOf, mountsVolumes, OCI, readDrivers, runsOci, VM } from "../server/drivers.js";
-import { featureOf, isFree, isUsb, listShares } from "../shares.js";
+import { featureOf, isDirectory, isFree, listShares } from "../shares.js";
 import { download, imageOf, listDistributions, shortName } from "./distributions.js";
 import { ociSettings } from "./oci.js";
 
@@ -99,7 +99,7 @@ export function withDefaults(data, chosen, servers) {
   const isContainer = modeOf(needs) === CONTAINER;
   const offeredShares = data.shares.filter((one) => kind !== INSTANT && isFree(one) && imageSupports(needs, featureOf(one)));
   const shares = offeredShares.flatMap((share) => (chosen.shares ?? []).filter(({ id }) => id === share.id)
-    .map(({ path, readOnly }) => ({ ...share, path: isContainer ? path : "", readOnly: readOnly && !isUsb(share) })));
+    .map(({ path, readOnly }) => ({ ...share, path: isContainer ? path : "", readOnly: readOnly && isDirectory(share) })));
   const hasVolumes = kind !== INSTANT && imageSupports(needs, "volumes");
   const canBootFromVolume = hasVolumes && !isIso(image) && !isContainer; // A root file system is not a disk.
   const onVolume = Boolean(chosen.onVolume) && canBootFromVolume;
