@@ -16,7 +16,7 @@ from tests.unit.test_unpacking import link
 from tests.unit.test_unpacking import unpack as unpack
 
 MIB = 1 << 20
-DIRECTORY, DEVICE = {"type": tarfile.DIRTYPE}, {"type": tarfile.CHRTYPE}
+DIRECTORY, DEVICE = {"type": tarfile.DIRTYPE}, {"type": tarfile.CHRTYPE, "devmajor": 1}
 
 
 @pytest.fixture

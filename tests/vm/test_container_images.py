@@ -223,7 +223,8 @@ def test_an_upgraded_host_keeps_allowing_pivot_root_by_default(tmp_path, archive
     Host(tmp_path, archives).driver.close()
     request.addfinalizer((host := Host(tmp_path, archives)).driver.sweep)
     script = "unshare -m sh -c 'mount -o rbind / /mnt; cd /mnt; pivot_root . mnt' 2>&1; true"
-    assert ("not permitted" in host.shell(host.start(1), script)) == (not is_upgraded if option is None else option)
+    one, is_restricted = host.start(1), not is_upgraded if option is None else option
+    assert ("not permitted" in host.shell(one, script)) == is_restricted == bool(host.files(one, "*.base"))
 
 
 def test_a_missing_image_is_named(host):

@@ -35,7 +35,7 @@ class Inode(NamedTuple):
     @classmethod
     def of(cls, member: tarfile.TarInfo, *, keeps_holes: bool = False) -> Inode:
         """Describe a member of an archive. The blocks of a directory's entries are not included."""
-        if member.ischr() or member.isblk():
+        if member.isblk() or (member.ischr() and (member.devmajor or member.devminor)):  # 0:0 marks a deleted file.
             return cls(0, ("device",))
         blocks = 0
         if member.isreg():

@@ -40,8 +40,8 @@ def filtered(tmp_path):
 @pytest.mark.parametrize("format", [tarfile.PAX_FORMAT, tarfile.GNU_FORMAT])
 def test_devices_are_skipped_and_large_ids_become_nobody(filtered, format, compress):
     members = (
-        {"name": "./dev/null", "type": tarfile.CHRTYPE},
-        {"name": f"./{LONG}/random", "type": tarfile.CHRTYPE},
+        {"name": "./dev/null", "type": tarfile.CHRTYPE, "devmajor": 1},
+        {"name": f"./{LONG}/random", "type": tarfile.CHRTYPE, "devmajor": 1},
         {"name": "link", "type": tarfile.LNKTYPE, "linkname": f"./{LONG}/random"},
         {"name": LONG, "uid": 1234401104, "gid": 7, "mode": 0o6755, "data": b"x" * 513},
         {"name": "group", "uid": 65535, "gid": 197121, "mode": 0o6750},
@@ -55,6 +55,15 @@ def test_devices_are_skipped_and_large_ids_become_nobody(filtered, format, compr
     ]
     assert result.extractfile(LONG).read() == b"x" * 513 and result.extractfile("last").read() == b"kept"
     assert [note.partition("(")[2][:14] for note in notes] == ['2, such as "/d'] * 2
+
+
+def test_the_whiteouts_of_a_nested_docker_are_kept(filtered):
+    members = (
+        {"name": "deleted", "type": tarfile.CHRTYPE},
+        {"name": "too", "type": tarfile.LNKTYPE, "linkname": "deleted"},
+    )
+    result, notes = filtered(archive(*members))
+    assert (result.getnames(), notes) == (["deleted", "too"], [])
 
 
 def test_only_the_acl_entries_of_large_ids_are_dropped(filtered):

@@ -157,7 +157,8 @@ class LxcDriver(ContainerControl):
         if not disk.exists():
             archive, is_received = self.source_of_root(instance, disks)
             if instance.image and not is_received:
-                notes = self._images.create_disk(instance.image, archive, disk, size_gb, owner, may_overlay=not nests)
+                shares = not nests and (self._restricts_nesting or oci.is_oci(instance.image_properties))
+                notes = self._images.create_disk(instance.image, archive, disk, size_gb, owner, may_overlay=shares)
             else:
                 notes = files.unpack(archive, disk, size_gb, owner)
             if is_received:
@@ -216,7 +217,9 @@ class LxcDriver(ContainerControl):
                 atomic_file.write(path, text, sync=False)
 
     def prepare_image(self, image: ImageRef, file: Path) -> None:
-        if image.disk_format == layout.ROOT_TAR and (images.has_layers(image) or images.may_share(image)):
+        if image.disk_format == layout.ROOT_TAR and (
+            images.has_layers(image) or (images.may_share(image) and self._restricts_nesting)
+        ):
             with suppress(DriverError, ImageUnusable, NoSpace, OSError):  # `build` tries again, and reports the error.
                 self._images.prepare(image, file)
 

@@ -30,6 +30,7 @@ _OWNER = f"files had an owner or a group above {MAX_ID}, and now have the ID {NO
 _RIGHTS = f"files lost ACL entries or capabilities for IDs above {MAX_ID}"
 _NAME, _MODE, _SIZE, _CHECKSUM, _TYPE = slice(100), slice(100, 108), slice(124, 136), slice(148, 156), slice(156, 157)
 _LINK, _PREFIX, _IDS = slice(157, 257), slice(345, 500), {b"uid": slice(108, 116), b"gid": slice(116, 124)}
+_MAJOR, _MINOR = slice(329, 337), slice(337, 345)
 _LONG_NAMES = {b"L": b"path", b"K": b"linkpath"}
 _DAMAGED = (ValueError, EOFError, gzip.BadGzipFile, zlib.error, lzma.LZMAError, struct.error)
 Records = list[tuple[bytes, bytes]]
@@ -90,7 +91,9 @@ class Filter:
         prefix = _text(header[_PREFIX]) if header[257:263] == b"ustar\0" else b""
         name = _normal(values.get(b"GNU.sparse.name") or values.get(b"path") or prefix + b"/" + _text(header[_NAME]))
         target = _normal(values.get(b"linkpath") or _text(header[_LINK])) if kind == b"1" else None
-        if kind in b"34" or target in self._skipped:
+        # The character device 0:0 marks a deleted file in the layers of a nested Docker, and any user can create it.
+        is_whiteout = kind == b"3" and not _number(header[_MAJOR]) and not _number(header[_MINOR])
+        if (kind in b"34" and not is_whiteout) or target in self._skipped:
             self._skipped.add(name)
             if not name.startswith(b"dev/"):  # LXC provides that directory.
                 self._count(_DEVICE, name)
