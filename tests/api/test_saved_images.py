@@ -102,7 +102,7 @@ def test_a_repeated_layer_a_given_name_and_a_warning(cloud, nova0, tmp_path):
 
 
 def test_an_import_warns_before_it_asks(nova0, tmp_path):
-    (path := tmp_path / "ct.tar").write_bytes(tar(ROOT | {"var/dev/random": {"type": tarfile.CHRTYPE}}))
+    (path := tmp_path / "ct.tar").write_bytes(tar(ROOT | {"var/dev/random": {"type": tarfile.CHRTYPE, "devmajor": 1}}))
     assert "1 file, such as /var/dev/random" in nova0("import", path, "ct", "--exact-size", "--network", "none", code=2)
 
 

@@ -63,7 +63,7 @@ def test_settings_are_shown_and_changed_without_erasing_the_disk(lab, tmp_path):
     lab.do("stop", "web")
     assert "is stopped" in lab.do("set", "web", "--command", "", "--env", "GREETING=again")
     lab.do("start", "web")
-    assert lab.shell("web", "cat /marker /data/stops; true") == "kept" and "serves again" in lab.do("log", "web")
+    assert lab.shell("web", "cat /marker /data/stops") == "kept\nstopped" and "serves again" in lab.do("log", "web")
     assert "erases the data in /data" in lab.refusal("lab1", "rebuild", "web")
 
 

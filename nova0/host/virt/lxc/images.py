@@ -6,8 +6,7 @@ import logging
 import os
 import shutil
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -43,8 +42,7 @@ class ImageCache:
 
     def prepare(self, image: ImageRef, archive: Path) -> None:
         """Unpack an image ahead of its use. After a failure, `create_disk` tries again with the flavor's size."""
-        with self._unpacked(image, archive, max(disks.size_of(archive, 0), image.min_disk_gb << 30)):
-            pass
+        self._unpacked(image, archive, max(disks.size_of(archive, 0), image.min_disk_gb << 30))
 
     def create_disk(
         self, image: ImageRef, archive: Path, disk: Path, size_gb: int, owner: int, *, may_overlay: bool
@@ -52,22 +50,21 @@ class ImageCache:
         """Create a root disk, and return notes about the files that differ from the archive."""
         size, is_shared = disks.size_of(archive, size_gb), may_overlay and may_share(image)
         if is_shared or has_layers(image):
-            with self._unpacked(image, archive, size) as shared:
-                # A system container replaces its files with each upgrade, and needs the space for that.
-                if is_shared and (has_layers(image) or 2 * shared.used_bytes <= size):
-                    try:
-                        disks.create_over(shared, self.directory, disk, size, owner)
-                        return shared.notes
-                    except DriverError as error:
-                        LOG.warning("%s gets its own copy of image %s: %s", disk, image.id, error.message)
-                        disks.release_images(disk.parent)
-                if has_layers(image):
-                    disks.repack(shared.file(self.directory), disk, size_gb, owner)
+            shared = self._unpacked(image, archive, size)
+            # A system container replaces its files with each upgrade, and needs the space for that.
+            if is_shared and (has_layers(image) or 2 * shared.used_bytes <= size):
+                try:
+                    disks.create_over(shared, self.directory, disk, size, owner)
                     return shared.notes
+                except DriverError as error:
+                    LOG.warning("%s gets its own copy of image %s: %s", disk, image.id, error.message)
+                    disks.release_images(disk.parent)
+            if has_layers(image):
+                disks.repack(shared.file(self.directory), disk, size_gb, owner)
+                return shared.notes
         return disks.unpack(archive, disk, size_gb, owner)
 
-    @contextmanager
-    def _unpacked(self, image: ImageRef, archive: Path, size: int) -> Iterator[disks.SharedImage]:
+    def _unpacked(self, image: ImageRef, archive: Path, size: int) -> disks.SharedImage:
         # The same bytes can also be registered as a plain archive.
         record = self.directory / f"{image.sha512[:64]}{'-oci' * has_layers(image)}.json"
         with self._locks.hold(record.name):
@@ -77,8 +74,12 @@ class ImageCache:
                 self.directory.mkdir(mode=0o700, exist_ok=True)
                 shared = disks.unpack_shared(archive, self.directory, size, is_oci=has_layers(image))
                 offload(atomic_file.write, record, msgspec.json.encode(shared))
-            os.utime(record)
-        yield shared
+            self._mark_used(record, shared)
+        return shared
+
+    def _mark_used(self, record: Path, shared: disks.SharedImage) -> None:
+        os.utime(record)
+        os.utime(shared.file(self.directory))
 
     def _load(self, record: Path) -> disks.SharedImage | None:
         with suppress(FileNotFoundError, msgspec.MsgspecError):
@@ -94,9 +95,10 @@ class ImageCache:
                     continue
                 shared = self._load(path) if path.suffix == ".json" else None
                 if shared and shared.file(self.directory).stat().st_nlink > 1:
-                    os.utime(path)
+                    self._mark_used(path, shared)
                 elif path not in self._files():
-                    path.unlink() if shared else offload(path.unlink)  # A launch must not find the record meanwhile.
+                    # A record is deleted without yielding, so that no launch finds it in between.
+                    path.unlink() if shared else offload(path.unlink)
 
     def _files(self) -> set[Path]:
         return {one.file(self.directory) for one in map(self._load, self.directory.glob("*.json")) if one}
