@@ -73,13 +73,13 @@ def addressing_of(port: Port) -> Addressing:
     return found
 
 
-def resolve_user(setup: Setup, read: Callable[[str], str]) -> str:
+def resolve_user(setup: Setup, read: Callable[[str, str], list[str]]) -> str:
     """Set the IDs of the image's USER[:GROUP] in `setup`, and return their LXC configuration. Raise DriverError."""
     if not setup.user:
         return "lxc.environment = HOME=/root\n"
     user, _, group = setup.user.partition(":")
     users, groups = (
-        [line.split(":") + [""] * 7 for line in read(path).splitlines()] for path in ("/etc/passwd", "/etc/group")
+        [line.split(":") + [""] * 7 for line in text.splitlines()] for text in read("/etc/passwd", "/etc/group")
     )
     _, _, uid, gid, _, home, *_ = next((one for one in users if user in (one[0], one[2])), ["", "", user, "0", "", ""])
     if group:

@@ -127,11 +127,10 @@ def repack(source: Path, disk: Path, size_gb: int, owner: int) -> None:
         offload(archive.unlink, missing_ok=True)
 
 
-def read(disk: Path, owner: int, path: str) -> str:
-    """Return the beginning of a text file, or nothing if it does not exist."""
-    return _confined(
-        mount_command(disk, owner, "read") or _mount(disk), owner, os.devnull, "/dev/stdout", "--read", path
-    )
+def read(disk: Path, owner: int, *paths: str) -> list[str]:
+    """Return the beginning of each text file, or an empty text for one that does not exist."""
+    mount = mount_command(disk, owner, "read") or _mount(disk)
+    return _confined(mount, owner, os.devnull, "/dev/stdout", "--read", *paths).split("\0")[:-1]
 
 
 def clone(disk: Path, target: Path) -> None:

@@ -6,7 +6,7 @@
 #   --extract DIRECTORY   unpacks an archive, and prints the used blocks and inodes after the filter's notes
 #   --layers DIRECTORY    does the same with an OCI archive
 #   --create DIRECTORY    writes an archive
-#   --read FILE           prints a file
+#   --read FILE...        prints the files, and a null byte after each
 #   --mount               only mounts the disk
 set -eu
 mount=$1 filter=$2 jail=$3 first_id=$4 mode=$7 path=${8-}
@@ -37,7 +37,10 @@ archive() {
         --exclude='dev/*' --warning=none "$@"
 }
 case $mode in
-    --read) confined sh -c '[ ! -f "$0" ] || head -c 1048576 "$0"' "/disk$path" ;;
+    --read)
+        shift 7
+        confined sh -c 'for file; do [ ! -f "/disk$file" ] || head -c 1048576 "/disk$file" | tr -d "\0"
+            printf "\0"; done' sh "$@" ;;
     --create) archive --create --sparse . ;;
     --extract)
         rmdir disk/lost+found # Its owner is outside the container's IDs.
