@@ -65,7 +65,7 @@ def _parse(source: str) -> tuple[Kind, str]:
         return "usb", source[:9].lower() + source[9:]
     if not source.startswith("/"):
         raise BadRequest("source: give an absolute path, or the ID of a USB device as `lsusb` prints it.")
-    if not re.match(r"/dev(/(?!shm(/|$))|$)", source):  # /dev/shm holds ordinary files.
+    if not re.match(r"/dev(/(?!shm(/|\Z))|\Z)", source):  # /dev/shm holds ordinary files.
         return "directory", source
     if not is_mount_point(source := source.rstrip("/")):
         raise BadRequest("source: give the path of a device, such as /dev/net/tun, in at most 255 characters.")
