@@ -102,6 +102,9 @@ def test_a_script_gets_the_same_user_and_results_as_over_ssh(lab, root_filesyste
         'id; pwd; umask; echo "$HOME $USER $LOGNAME $SHELL $RC ${container-} ${TERM-}"; env | grep NOVA0',
         "cat; echo error >&2; exit 7",
         "(sleep 9; echo late) & echo early",
+        "echo output; kill -KILL $$",
+        "exit 137",
+        "grep -c marker /proc/$PPID/cmdline",
     ]
     for user in ((), ("--user", "root")):
         for script in scripts:

@@ -13,9 +13,9 @@ from collections import Counter
 from typing import NamedTuple
 
 from nova0.disk_image.unpacking.messages import Contents
+from nova0.system.container_ids import MAX_ID, NOBODY
 
 BLOCK_BYTES = 4096
-MAX_ID = 65535
 MAX_PATH_BYTES = 4096
 _BLOCKS_PER_GIB, _INODES_PER_GIB, _GROUPS_PER_GIB = 262144, 65536, 8
 _RESERVED_INODES, _RESERVED_BLOCKS = 11, 4096  # The kernel keeps these blocks for itself.
@@ -23,7 +23,7 @@ _JOURNAL_BLOCKS = {2: 8192, 16: 16384, 32: 32768, 64: 65536, 128: 131072}  # Eac
 _INLINE_LINK_BYTES, _INLINE_XATTR_BYTES, _DIRECTORY_BLOCK_BYTES = 59, 88, 4060
 _CHANGES = {
     "device": "device nodes outside /dev are skipped",
-    "owner": f"owners and groups above {MAX_ID} become 65534",
+    "owner": f"owners and groups above {MAX_ID} become {NOBODY}",
     "acl": f"ACL entries for IDs above {MAX_ID} are dropped",
 }
 

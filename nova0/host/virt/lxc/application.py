@@ -7,14 +7,13 @@ import shutil
 from collections.abc import Callable
 from pathlib import Path
 
-from nova0.host.virt.lxc.config import IDS
 from nova0.host.virt.lxc.setup import Addressing, Setup
-from nova0.host.virt.lxc.tar_filter import NOBODY
 from nova0.objects import oci
 from nova0.objects.errors import DriverError
 from nova0.objects.instance import Instance
 from nova0.objects.network.topology import FixedIpv4, Port
 from nova0.system import atomic_file
+from nova0.system.container_ids import IDS, NOBODY
 from nova0.system.packages import install_hint
 
 USER_CONFIG = "user.conf"

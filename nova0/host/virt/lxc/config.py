@@ -8,10 +8,10 @@ from oslo_config import cfg
 
 from nova0.config import CONF, declare
 from nova0.host.virt.lxc.helper import LXC_PATH
-from nova0.host.virt.lxc.overlay import IDS as IDS
 from nova0.objects.instance import Instance
 from nova0.objects.share import NESTING
 from nova0.system import atomic_file
+from nova0.system.container_ids import IDS as IDS
 
 declare(
     [

@@ -16,6 +16,7 @@ from nova0.host.virt.lxc import disks
 from nova0.objects import oci
 from nova0.objects.errors import DriverError
 from nova0.objects.image import SHARE_FILES_PROPERTY, ImageRef
+from nova0.objects.instance import TRUE_WORDS
 from nova0.system import atomic_file
 from nova0.system.packages import install_hint
 from nova0.system.threads import offload
@@ -31,7 +32,7 @@ def has_layers(image: ImageRef) -> bool:
 def may_share(image: ImageRef) -> bool:
     """Return whether containers should share an image's files. A copy of a server has data that will change."""
     default = "image_type" not in image.properties
-    return image.properties.get(SHARE_FILES_PROPERTY, str(default)).lower() == "true"
+    return image.properties.get(SHARE_FILES_PROPERTY, str(default)).lower() in TRUE_WORDS
 
 
 class ImageCache:

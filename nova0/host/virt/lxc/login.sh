@@ -42,7 +42,7 @@ unset container product_name
 
 # This part runs as the user. It reads the files of pam_env. With SSH_CLIENT and without SHLVL, Bash reads ~/.bashrc
 # before it runs a command line.
-session='
+export NOVA0_LINE="$text" NOVA0_SESSION='
 for pair; do export "$pair"; done
 set -- "$SHELL" "$NOVA0_LINE"
 for file in /etc/environment /etc/default/locale; do
@@ -56,15 +56,21 @@ for file in /etc/environment /etc/default/locale; do
 done
 umask 022
 cd "$HOME" 2>/dev/null || cd /
-unset NOVA0_LINE OLDPWD SHLVL
+unset NOVA0_LINE NOVA0_SESSION OLDPWD SHLVL
 [ -n "$2" ] || exec "$1" -l
 export SSH_CLIENT="127.0.0.1 0 22"
-exec "$1" -c "$2"'
-set -- -c "$session" nova0 "$@" PATH="$PATH" HOME="$home" USER="$user" LOGNAME="$user" SHELL="$shell" NOVA0_LINE="$text"
+[ ! -t 0 ] || exec "$1" -c "$2"
+# SSH exits with 255 if a signal kills the program. Only a message of this shell distinguishes that from an exit code.
+exec 8>&1 9>&2
+result=$({ (exec "$1" -c "$2" >&8 2>&9 8>&- 9>&-); echo "status $?"; } 2>&1)
+case $result in "status "*) exit "${result#* }" ;; esac
+exit 255'
+# The texts are passed in variables, because `pkill -f` would find them in the arguments of the parent processes.
+set -- -c 'eval "$NOVA0_SESSION"' nova0 "$@" PATH="$PATH" HOME="$home" USER="$user" LOGNAME="$user" SHELL="$shell"
 
 # runuser opens a PAM session, with its limits and its systemd user manager. With env as the shell, it reads no profile.
-if runuser -l -s /usr/bin/env -- "$user" /bin/sh -c : </dev/null >/dev/null 2>&1; then
-    exec runuser -l -s /usr/bin/env -- "$user" /bin/sh "$@"
+if runuser -l -w NOVA0_LINE -s /usr/bin/env -- "$user" /bin/sh -c : </dev/null >/dev/null 2>&1; then
+    exec runuser -l -w NOVA0_LINE,NOVA0_SESSION -s /usr/bin/env -- "$user" /bin/sh "$@"
 elif [ "$uid" != 0 ] || su -s /bin/sh -- "$user" -c : </dev/null >/dev/null 2>&1; then
     exec su -s /bin/sh -- "$user" "$@"
 fi

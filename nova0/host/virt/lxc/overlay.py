@@ -10,8 +10,8 @@ import sys
 
 from nova0.host.virt.lxc.namespaces import run
 from nova0.system import mounts
+from nova0.system.container_ids import IDS
 
-IDS = 65536  # Each container has this many user and group IDs.
 IMAGE_OWNER = 0x7FA0_0000  # The files of all shared images have the IDs from here, which follow those of the last slot.
 DEVICE_SUFFIX = ".device"  # The file with this suffix beside the mount point has the number of the disk's loop device.
 # An index would keep the image's hard links together, but a copy of the disk could then not be read as a lower layer.

@@ -1,7 +1,7 @@
 """Removes from a tar archive whatever a container's user namespace cannot represent. It is a program, for `tar.sh`.
 
 The filter works on the archive's blocks, so sparse files stay sparse and all other members pass unchanged. It prints a
-sentence for each kind of change. It imports only the standard library, and reads archives without privileges.
+sentence for each kind of change. It imports no other library, and reads archives without privileges.
 """
 
 from __future__ import annotations
@@ -22,7 +22,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import IO, Any, cast
 
-MAX_ID, NOBODY = 65535, 65534
+from nova0.system.container_ids import MAX_ID, NOBODY
+
 BLOCK, PIECE = 512, 1 << 20
 MAX_HEADER_BYTES = 16 << 20  # This limits the long names and the extended attributes of one member.
 _DEVICE = "device nodes were skipped"

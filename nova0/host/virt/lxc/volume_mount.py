@@ -21,6 +21,7 @@ from typing import Any
 from nova0.host.virt.lxc import volume_files
 from nova0.host.virt.lxc.namespaces import Container, run
 from nova0.system import mounts
+from nova0.system.container_ids import MAX_ID
 
 DISK, MOUNTED, MAPPED = (f"{mounts.SCRATCH}/{name}" for name in ("disk", "mounted", "mapped"))
 BLANK_BYTES = 4 << 20  # A volume counts as new if it begins with this many zeros.
@@ -94,7 +95,7 @@ def _export(volume: dict[str, Any]) -> int:
 
 def _check(read_only: bool, setup: dict[str, Any]) -> None:
     """Format a new volume, or verify and grow its file system, all without privileges."""
-    os.chown(DISK, user := setup["first_id"] + 65535, user)
+    os.chown(DISK, user := setup["first_id"] + MAX_ID, user)
     with open(config := f"{mounts.SCRATCH}/e2fsck.conf", "w") as file:
         file.write(_E2FSCK_CONFIG)
     environment = os.environ | {"E2FSCK_CONFIG": config}
