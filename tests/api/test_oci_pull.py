@@ -79,6 +79,18 @@ def test_the_rules_for_downloads_apply(cloud, pull, options):
 
 
 @pytest.mark.full
+def test_an_image_with_a_manifest_of_format_1_is_pulled(cloud, pull, options, registry):
+    directory, endpoint = registry[0], f"127.0.0.1:{(port := free_port())}"
+    options(download_ports=[port])
+    with oci.registry(directory, endpoint, None, {}, auth={}, compatibility={"schema1": {"enabled": True}}):
+        copy = ["skopeo", "copy", "--dest-tls-verify=false", "--format=v2s1", f"oci:{directory}/layout:app"]
+        subprocess.run([*copy, f"docker://{endpoint}/old"], check=True)
+        assert finished(cloud, answer := pull("old", port))["status"] == "done"
+    image = cloud.demo.get(f"/image/v2/images/{answer.json()['image_id']}").json()
+    assert json.loads(image["img_oci_config"])["Cmd"] == ["/file"] and image["img_oci_digest"].startswith("sha256:")
+
+
+@pytest.mark.full
 def test_a_failed_pull_names_its_cause(cloud, pull):
     assert "authentication required" in failure(cloud, pull(password="wrong"))
     assert "manifest unknown" in failure(cloud, pull("missing"))

@@ -14,6 +14,7 @@ from tests import oci
 from tests.ui.conftest import Site
 
 REGISTRY_ADDRESS = "10.99.0.1"  # It exists only in the test's network namespace. Pulls from loopback are refused.
+PATCH_TYPE = "application/openstack-images-v2.1-json-patch"
 
 
 @pytest.fixture(scope="module")
@@ -244,8 +245,11 @@ def test_a_private_oci_image_is_launched_with_settings_a_share_and_volumes(regis
     expect(tab.main).not_to_contain_text("SSH")
     expect(tab.row("pages")).to_contain_text("Read-only directory/www")
     expect(tab.card("Volumes")).to_contain_text("/data")
-    tab.do("Add a volume", {"name": "cache", "size": "1", "path": "/var/cache"})
-    expect(tab.row("cache")).to_contain_text("/var/cache")
+    tab.do("Add a volume", {"name": "cache", "size": "1", "path": "/var/cache:nocopy"})
+    expect(tab.row("cache")).to_contain_text(re.compile("/var/cache(?!:)"))
+    metadata = cloud.server(tab.page.url.split("/")[-2])["metadata"]
+    [tag] = [key.removeprefix("nova0:nocopy:") for key in metadata if key.startswith("nova0:nocopy:")]
+    assert (metadata[f"nova0:nocopy:{tag}"], metadata[f"nova0:mount:{tag}"]) == ("true", "/var/cache")
     tab.click("Attach a share")
     tab.dialog.locator("[name=name]").select_option(label="stick (USB device)")
     expect(tab.dialog.locator("[name=read_only]")).to_have_count(0)
@@ -255,3 +259,10 @@ def test_a_private_oci_image_is_launched_with_settings_a_share_and_volumes(regis
     tab.go("images")
     expect(tab.row(f"{registry}:latest")).to_contain_text("OCI container")
     expect(tab.main.get_by_role("button", name="Pull an OCI image")).to_be_visible()
+
+    [image] = cloud.ask("GET", f"/image/v2/images?name={registry}:latest")["images"]
+    change, headers = [{"op": "replace", "path": "/min_disk", "value": 3}], {"Content-Type": PATCH_TYPE}
+    assert cloud.session.patch(f"{cloud.url}/image/v2/images/{image['id']}", json=change, headers=headers).ok
+    tab.go(f"launch/{image['id']}")
+    tab.page.reload()
+    expect(tab.main.get_by_role("radio", name="m1.small")).to_be_checked()

@@ -1,6 +1,8 @@
 """Containers share the files of their image, accept any owner in it, and report a lack of memory."""
 
+import base64
 import io
+import json
 import os
 import struct
 import subprocess
@@ -18,6 +20,7 @@ from nova0.host.virt.lxc import config, disks, images, overlay
 from nova0.host.virt.supervised import machine
 from nova0.objects.errors import DriverError, ImageUnusable, NoSpace
 from nova0.objects.image import SHARE_FILES_PROPERTY, ImageRef
+from nova0.objects.oci import CONFIG_PROPERTY
 from nova0.objects.share import Share
 from nova0.objects.states import PowerState
 from tests import oci
@@ -71,9 +74,11 @@ class Host:
         self.directory, self.archives = directory, archives
         self.driver = load_driver("lxc", "lab1", "images", directory)[0]
 
-    def start(self, number, kind="bare", is_shared=True, **changes):
+    def start(self, number, kind="bare", is_shared=True, config=None, **changes):
         file, properties = self.archives[kind]
         properties = properties | ({} if is_shared else {SHARE_FILES_PROPERTY: "false"})
+        if config:
+            properties[CONFIG_PROPERTY] = json.dumps(json.loads(properties[CONFIG_PROPERTY]) | config)
         image = ImageRef(
             id=kind, name=kind, size=1, sha512="a" * 128, disk_format="root-tar", container_format=kind,
             properties=properties,
@@ -225,6 +230,22 @@ def test_an_upgraded_host_keeps_allowing_pivot_root_by_default(tmp_path, archive
     script = "unshare -m sh -c 'mount -o rbind / /mnt; cd /mnt; pivot_root . mnt' 2>&1; true"
     one, is_restricted = host.start(1), not is_upgraded if option is None else option
     assert ("not permitted" in host.shell(one, script)) == is_restricted == bool(host.files(one, "*.base"))
+
+
+def test_a_user_with_a_large_id_runs_as_the_new_owner_of_its_files(host):
+    one = host.start(1, "docker", config={"User": "718322462:197121", "Cmd": ["echo x >/spool/npm && id; sleep 999"]})
+    wait_until(lambda: "uid=65534 gid=65534" in host.log(one), lambda: host.log(one))
+
+
+def test_a_new_start_forgets_the_delay_of_a_crash_loop(host):
+    settings = json.dumps({"command": ["exit 3"], "restart": "always"})
+    one = host.start(1, "docker", user_data=base64.b64encode(settings.encode()).decode())
+    host.driver.cut_power(one.uuid)
+    (delay := host.driver.guest(one.uuid).directory / "delay").write_text("512")
+    exits = host.log(one).count("ended on")
+    host.driver.start(one.uuid)
+    wait_until(lambda: host.log(one).count("ended on") > exits + 1, lambda: host.log(one))
+    assert int(delay.read_text() or 0) < 512
 
 
 def test_a_missing_image_is_named(host):

@@ -7,6 +7,7 @@ import pytest
 from tests import oci
 from tests.vm.hosts import run
 from tests.vm.mixed_lab import MixedLab
+from tests.vm.test_operations import RealCloud
 
 pytestmark = [pytest.mark.root, oci.needs_tools]
 
@@ -50,3 +51,22 @@ def test_a_new_volume_gets_the_images_files_once_unless_nocopy_is_given(lab):
     lab.do("volume", "detach", "later")
     lab.do("volume", "attach", "later", "app", "--path", "/other")
     assert lab.shell("app", "cat /other/same") == "default"
+
+
+@pytest.mark.full
+def test_an_interrupted_copy_is_repeated_and_the_volume_can_be_read_only(lab, root_filesystems):
+    lab.do("image", "add", root_filesystems["exe"], "--name", "tiny")  # RealCloud looks for this image.
+    lab.do("volume", "create", "part", 1)
+    lab.launch(lab.app, "copier", "--volume", "part:/extra")
+    # This is the state after the host has moved only some of the copied files into place.
+    lab.shell("copier", "cd /extra; mkdir .nova0-new; touch .nova0-new/same; rm same link")
+    lab.do("restart", "copier")
+    assert lab.shell("copier", "cd /extra; ls -A; cat same").split() == ["link", "plugins", "same", "default"]
+
+    lab.do("volume", "detach", "part")
+    with lab.first.inside():
+        api = RealCloud(lab)
+        [(volume,)] = api.sql("SELECT id FROM volume WHERE name = 'part'")
+        api.request("POST", f"/volume/v3/volumes/{volume}/action", {"os-update_readonly_flag": {"readonly": True}})
+    lab.do("volume", "attach", "part", "copier", "--path", "/other")
+    assert lab.shell("copier", "cat /other/same; touch /other/new 2>&1; true").endswith("Read-only file system")

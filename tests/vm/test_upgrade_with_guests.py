@@ -6,28 +6,29 @@ import json
 import os
 import re
 import subprocess
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 import nova0
 from nova0.host.image import tiny
-from tests import alert_receivers
+from tests import alert_receivers, oci
 from tests.upgrade.released_cloud import documented_commands, is_running
-from tests.upgrade.releases import PREVIEW, RELEASES, Environment, Release
+from tests.upgrade.releases import PREVIEW, RELEASES, V0_3_0, Environment, Release
 from tests.vm.hosts import Switch
-from tests.vm.test_three_hosts import Lab
+from tests.vm.mixed_lab import MixedLab
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.root, pytest.mark.long]
 
 
-class ReleasedLab(Lab):
+class ReleasedLab(MixedLab):
     """Two hosts in network namespaces. Each has its own libvirtd and its own installation of nova0."""
 
     def __init__(self, switch: Switch, cache: Path, image: Path, environments: Path, release: Release) -> None:
         self.environments = {name: Environment(environments / name, release) for name in ("lab1", "lab2")}
-        super().__init__(switch, cache, image, hosts=2)
+        super().__init__(switch, cache, image, hosts=2, drivers="libvirt")
         if release is not PREVIEW:
             self._mark_image_as_current()
 
@@ -41,7 +42,7 @@ class ReleasedLab(Lab):
     def _run(self, name: str, words: tuple[str, ...], timeout_s: float, said: str) -> subprocess.CompletedProcess[str]:
         python = str(self.environments[name].python)
         return subprocess.run(
-            ["ip", "netns", "exec", self.hosts[name].namespace, python, "-m", "nova0.cli.main", *words],
+            [*self.enter(self.hosts[name]), python, "-m", "nova0.cli.main", *words],
             env={key: value for key, value in self.environment(name).items() if key != "PYTHONPATH"},
             cwd="/",
             input=said,
@@ -80,25 +81,64 @@ def _command(pid: str) -> str:
         return ""
 
 
-@pytest.mark.covers("S212")
-@pytest.mark.timeout(1200)
-@pytest.mark.parametrize("release", RELEASES, ids=lambda release: release.name)
-def test_guests_keep_running_through_an_upgrade(
-    release: Release, capability_cache: Path, tiny_image: tiny.Built, tmp_path: Path
-) -> None:
+@contextmanager
+def released_lab(release, capability_cache, tiny_image, directory):
     release.source()  # This skips the test before any namespace is created.
     switch = Switch(f"n0u{os.getpid()}")
     try:
-        lab = ReleasedLab(switch, capability_cache, tiny_image.manifest.parent, tmp_path, release)
+        lab = ReleasedLab(switch, capability_cache, tiny_image.manifest.parent, directory, release)
         try:
-            with alert_receivers.webhook(tmp_path / "webhook", lab.enter(lab.first)) as webhook:
-                upgrade_with_guests(lab, release, tmp_path, webhook)
+            yield lab
         finally:
             for environment in lab.environments.values():
                 environment.install(None)
             lab.end()
     finally:
         switch.close()
+
+
+@pytest.mark.covers("S212")
+@pytest.mark.timeout(1200)
+@pytest.mark.parametrize("release", RELEASES, ids=lambda release: release.name)
+def test_guests_keep_running_through_an_upgrade(
+    release: Release, capability_cache: Path, tiny_image: tiny.Built, tmp_path: Path
+) -> None:
+    with (
+        released_lab(release, capability_cache, tiny_image, tmp_path) as lab,
+        alert_receivers.webhook(tmp_path / "webhook", lab.enter(lab.first)) as webhook,
+    ):
+        upgrade_with_guests(lab, release, tmp_path, webhook)
+
+
+@oci.needs_tools
+@pytest.mark.timeout(1200)
+def test_containers_keep_running_through_an_upgrade(capability_cache, tiny_image, root_filesystems, tmp_path):
+    with released_lab(V0_3_0, capability_cache, tiny_image, tmp_path) as lab:
+        endpoint, image = f"{lab.first.address}:5443", oci.build(tmp_path)
+        lab.options["NOVA0_COMPUTE_DRIVER"] = "lxc"
+        lab.options["SSL_CERT_FILE"] = str(oci.certificate(tmp_path, lab.first.address))
+        with oci.registry(tmp_path, endpoint, lab.first.namespace, {"app": image}, auth={}):
+            lab.start()
+            lab.do("volume", "create", "data", 1)
+            lab.do("image", "add", root_filesystems["exe"], "--name", "system")
+            lab.launch("system", "box", "--host", "lab2")
+            lab.launch(f"docker://{endpoint}/app", "app", "--volume", "data:/data", "--host", "lab1")
+            lab.shell("app", "echo disk >/www/file; echo volume >/data/file")
+            lab.shell("box", "echo disk >/file")
+            starts = {name: lab.shell(name, "cut -d' ' -f22 /proc/1/stat") for name in ("app", "box")}
+            for host, role in (("lab1", "controller"), ("lab2", "host")):
+                lab.environments[host].install(None)
+                for words in documented_commands(role, tmp_path):
+                    lab.nova0(host, *words)
+                wait_until(lambda: len(lab.versions()) == 3, "all nodes are up again", interval_s=0.5)
+                assert {name: lab.shell(name, "cut -d' ' -f22 /proc/1/stat") for name in starts} == starts
+
+            lab.do("set", "app", "--env", "GREETING=new")
+            assert lab.shell("app", "cat /www/file /data/file; echo $GREETING").split() == ["disk", "volume", "new"]
+            lab.do("migrate", "box", "--cold")
+            assert lab.shell("box", "cat /file") == "disk"
+            lab.do("update", "app", "--watch", 1)
+            assert lab.shell("app", "cat /data/file") == "volume"
 
 
 def upgrade_with_guests(lab: ReleasedLab, release: Release, backup_dir: Path, webhook: alert_receivers.Webhook) -> None:

@@ -86,6 +86,13 @@ def test_only_the_acl_entries_of_large_ids_are_dropped(filtered):
     }.items()  # fmt: skip
 
 
+@pytest.mark.parametrize(("root_id", "is_kept"), [(65535, True), (100000, False)])
+def test_a_capability_is_dropped_only_if_its_root_has_a_large_id(filtered, root_id, is_kept):
+    key, value = "SCHILY.xattr.security.capability", struct.pack("<6I", 0x03000001, 1 << 13, 0, 0, 0, root_id)
+    result, notes = filtered(archive({"name": "ping", "pax_headers": {key: value.decode(errors="surrogateescape")}}))
+    assert (key in result.getmember("ping").pax_headers, not notes) == (is_kept, is_kept)
+
+
 @pytest.mark.parametrize("format", ["gnu", "posix"])
 def test_a_sparse_file_stays_sparse(filtered, tmp_path, format):
     with open(tmp_path / "lastlog", "wb") as file:
