@@ -85,7 +85,8 @@ def test_an_image_with_a_manifest_of_format_1_is_pulled(cloud, pull, options, re
     with oci.registry(directory, endpoint, None, {}, auth={}, compatibility={"schema1": {"enabled": True}}):
         copy = ["skopeo", "copy", "--dest-tls-verify=false", "--format=v2s1", f"oci:{directory}/layout:app"]
         subprocess.run([*copy, f"docker://{endpoint}/old"], check=True)
-        assert finished(cloud, answer := pull("old", port))["status"] == "done"
+        answer = pull("old", port)
+        assert finished(cloud, answer)["status"] == "done"
     image = cloud.demo.get(f"/image/v2/images/{answer.json()['image_id']}").json()
     assert json.loads(image["img_oci_config"])["Cmd"] == ["/file"] and image["img_oci_digest"].startswith("sha256:")
 
