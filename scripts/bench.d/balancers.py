@@ -108,7 +108,7 @@ class Bench:
         """Measure HAProxy and the process that holds the namespace."""
         found, total_kb = slots.owned_by(self.host.state_dir / "networks"), 0
         for balancer_id, slot in found.items():
-            for pid in (*slot.processes(), int((slot.path / balancer_id / "dnsmasq.pid").read_text())):
+            for pid in (*slot.daemon.pids(), int((slot.path / balancer_id / "dnsmasq.pid").read_text())):
                 summary = Path(f"/proc/{pid}/smaps_rollup").read_text()
                 total_kb += sum(map(int, re.findall(r"Private_\w+: +(\d+)", summary)))
         each = total_kb / 1024 / len(found)

@@ -140,7 +140,7 @@ class Balanced:
         return self.balancer._slot
 
     def pids(self) -> list[int]:
-        return list(self.slot.processes())
+        return self.slot.daemon.pids()
 
     def backends(self, place, names: str = "ab", address: str = "", **more) -> list[Backend]:
         self._backends += (made := [Backend(place, address or place.port.ip, name, **more) for name in names])

@@ -126,7 +126,7 @@ class Host:
             with contextlib.suppress(OSError):
                 aside.rename(self._cache)
             shutil.rmtree(aside, ignore_errors=True)
-        inside = [str(pid) for pid in Dhcp.strays(self.state_dir / "networks")]
+        inside = [str(pid) for pid in Dhcp.below(self.state_dir / "networks").pids()]
         for pid in [*inside, *run("ip", "netns", "pids", self.namespace, check=False).split()]:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(int(pid), 9)

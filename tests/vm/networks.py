@@ -266,4 +266,4 @@ class NetworkDrivers:
             its.close()
             tables = host.run("nft", "list", "tables").replace(f"table ip nova0_{CLUSTER}", "")  # see forwarding.py
             assert "nova0" not in tables
-            assert Dhcp.strays(host.state_dir / "networks") == []
+            assert Dhcp.below(host.state_dir / "networks").pids() == []

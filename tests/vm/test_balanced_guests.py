@@ -55,14 +55,14 @@ def test_requests_continue_after_a_member_and_then_the_host_die(real, request):
     wait_for_answers_from("a", "b", "c")
     answers.clear()
 
-    started = slots_of(real.lab, "lab2")[balancer["id"]].processes()
+    started = slots_of(real.lab, "lab2")[balancer["id"]].daemon.pids()
     real.lab.nova0("lab2", "down")
     path = f"loadbalancers/{balancer['id']}"
     wait_until(lambda: (shown := real.lbaas("GET", path))["fault"] or shown["host"] != "lab2", "the grace period", 180)
     wait_for_answers_from("a", "b", "c")
     real.lab.nova0("lab2", "up", "--daemon", timeout_s=120)
     wait_for_answers_from("a", "b", "c")
-    assert all(answers) and slots_of(real.lab, "lab2")[balancer["id"]].processes() == started
+    assert all(answers) and slots_of(real.lab, "lab2")[balancer["id"]].daemon.pids() == started
 
     [(victim,)] = real.sql("SELECT uuid FROM instance WHERE name = 'a'")
     with real.libvirt("lab1") as connection:

@@ -205,7 +205,7 @@ def test_udp_reaches_members_of_the_other_ip_version(lb, site, to_ipv6, monkeypa
         lb.restart_agent()
         lb.set(listener, replace(pool, members=(b.member(),)))
         assert (exchange(flow), lb.pids()) == ("b", pids)
-        lb.slot.kill()
+        lb.slot.daemon.stop()
         assert (lb.state().error, exchange(flow)) == ("", "b")
     lb.set(listener, pool, vips=(lb.view.vips[to_ipv6],))
     assert lb.pids() == []
@@ -274,7 +274,7 @@ def test_a_bad_configuration_leaves_the_old_one_running_also_after_a_crash(lb):
     state = lb.attempt(replace(listener, protocol_port=81, policies=rejecting("(")), pool)
     assert state.error == f"HAProxy cannot load listener {listener.id}: a regular expression is invalid."
     assert (state.revision, lb.pids(), lb.get().status) == (2, pids, 200)
-    lb.slot.kill()
+    lb.slot.daemon.stop()
     assert (lb.state().error, lb.get().status) == (state.error, 200)
     lb.set()
     with pytest.raises(ConnectionRefusedError):

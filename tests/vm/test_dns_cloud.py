@@ -43,7 +43,7 @@ def real(switch, tmp_path_factory):
     with dns_cloud(switch, tmp_path_factory.mktemp("dns")) as cloud:
         yield cloud
         used = list(filter(None, slots(cloud.lab)))
-        pids = [pid for slot in used for pid in slot.processes()]
+        pids = [pid for slot in used for pid in slot.daemon.pids()]
     assert not any(slots(cloud.lab)) and not any(os.path.exists(f"/proc/{pid}/exe") for pid in pids)
 
 
@@ -97,7 +97,7 @@ def test_a_host_answers_without_the_controller_and_after_a_reboot(real, switch):
         return dig(switch, server, "+short", f"{name}.lab.example") == "192.0.2.1"
 
     real.wait_for(zone := real.zone("lab.example.", ["old A 192.0.2.1"]))
-    lab, adopted = real.lab, slots(real.lab)[0].processes()
+    lab, adopted = real.lab, slots(real.lab)[0].daemon.pids()
     lab.nova0("lab1", "down")
     lab.nova0("lab2", "down")
     assert all(resolves("old", server) for server in SERVERS)
@@ -108,7 +108,7 @@ def test_a_host_answers_without_the_controller_and_after_a_reboot(real, switch):
     lab.nova0("lab1", "up", "--daemon")
     real.dns("POST", f"{zone}/recordsets", name="new.lab.example.", type="A", records=["192.0.2.1"])
     wait_until(lambda: all(resolves("new", server) for server in SERVERS))
-    assert slots(lab)[0].processes() == adopted
+    assert slots(lab)[0].daemon.pids() == adopted
 
 
 def test_a_restored_database_takes_effect_with_higher_serials_once_it_is_accepted(real, switch, tmp_path):

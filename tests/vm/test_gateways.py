@@ -702,11 +702,11 @@ def test_a_sweep_finds_what_lost_its_records(cloud):
     for path in sorted((networks / network.id).iterdir()):
         path.unlink()
     (networks / network.id).rmdir()
-    assert len(Dhcp.strays(networks)) == 1
+    assert len(Dhcp.below(networks).pids()) == 1
     its = LinuxNetworkDriver(lab1.name, CLUSTER, lab1.state_dir, lab1.address)
     with lab1.inside():
         removed = its.sweep()
-    assert Dhcp.strays(networks) == []
+    assert Dhcp.below(networks).pids() == []
     assert {"gateway", "uplink", "network", "tunnel", "port"} == {
         line.split()[0] for line in removed if line.split()[0] not in ("firewall", "forwarding", "DHCP")
     }

@@ -97,7 +97,7 @@ def test_it_refuses_recursion_updates_and_transfers_without_the_right_key(server
         with server.host.inside(), socket.socket(type=socket.SOCK_DGRAM) as link:
             link.sendto(update.to_wire(), (address, 53))
             assert link.recv(999)[3] & 15 == dns.rcode.NOTAUTH
-    [pid] = (slot := server.state.slot()).processes()
+    [pid] = (slot := server.state.slot()).daemon.pids()
     status = Path(f"/proc/{pid}/status").read_text()
     assert f"Uid:\t{slot.uid}" in status and "CapPrm:\t0000000000000400" in status and "NoNewPrivs:\t1" in status
 
@@ -108,7 +108,7 @@ def test_a_bad_zone_keeps_its_last_records_and_affects_no_other(server, switch):
     assert "Knot did not load the zone" in errors["bad.example."] and "no cause" not in errors["bad.example."]
     assert server.put("good.example.", f"www A {TWO}").keys() == {"bad.example."}
     assert dig(switch, server.host.address, "+short", "www.bad.example", "www.good.example").split() == [ONE, TWO]
-    server.state.slot().kill()
+    server.state.slot().daemon.stop()
     assert server.serve().keys() == {"bad.example."}
     assert server.put("bad.example.") == {}
     del server.zones["bad.example."]
@@ -122,7 +122,7 @@ def test_a_bad_zone_keeps_its_last_records_and_affects_no_other(server, switch):
 def test_it_runs_beside_a_local_resolver_and_is_restarted_if_it_hangs(server, switch, monkeypatch):
     with server.host.inside(), socket.create_server(("127.0.0.53", 53)):
         assert server.put("a.example.") == {}
-    os.kill(*server.state.slot().processes(), signal.SIGSTOP)
+    os.kill(*server.state.slot().daemon.pids(), signal.SIGSTOP)
     with monkeypatch.context() as patch, pytest.raises(NetworkError, match="did not respond"):
         patch.setattr(knot, "CONTROL_TIMEOUT_S", 0.3)
         server.put("a.example.", f"@ A {ONE}")

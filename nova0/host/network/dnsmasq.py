@@ -8,11 +8,9 @@ listed gets no answer.
 from __future__ import annotations
 
 import contextlib
-import os
 import re
 import shutil
 import signal
-import time
 from collections.abc import Iterable
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address
@@ -25,6 +23,7 @@ from nova0.objects.errors import NetworkError
 from nova0.objects.fields import holds_control
 from nova0.objects.network.topology import METADATA, NO_DNS, NetworkView, Port, Subnet, Subnet6
 from nova0.system import atomic_file, programs
+from nova0.system.daemons import Daemon, Process
 
 LEASE_TIME = "24h"
 LEASE_TIME6 = "10m"  # a lease is of a client's identifier: a guest that was rebuilt has another, and waits so long
@@ -58,6 +57,7 @@ class Dhcp:
         self._leases, self._pid = self.directory / "leases", self.directory / "dnsmasq.pid"
         self._options, self._names = self.directory / "dhcp-options", self.directory / "names"
         self._relay = Relay(host, self.directory)
+        self._daemon = Daemon.with_argument(f"--conf-file={self._config}", self._pid)
 
     def serve(
         self, view: NetworkView, place: Place, routed_to: Iterable[NetworkView] = (), upstream: Upstream = _NO_UPSTREAM
@@ -103,10 +103,9 @@ class Dhcp:
         changed = [path for path, text in lists.items() if _text(path) != text]
         for path in changed:
             atomic_file.write(path, lists[path], 0o644, sync=False)
-        running = self.pid()
-        if running is not None and not stale and _text(self._config) == config:
+        if self.pid() is not None and not stale and _text(self._config) == config:
             if changed:
-                os.kill(running, signal.SIGHUP)
+                self._daemon.signal(signal.SIGHUP)
             return
         self.end()
         self._drop_leases(stale)
@@ -118,48 +117,26 @@ class Dhcp:
         return self.pid() is not None and (_text(self._config) or "").startswith(f"{place.mark}\n")
 
     @staticmethod
-    def strays(directory: Path) -> list[int]:
-        """Processes of networks in `directory` (a host's networks), whatever is left of their files."""
-        found = []
-        for path in Path("/proc").glob("[0-9]*/cmdline"):
-            with contextlib.suppress(OSError):
-                words = path.read_bytes().split(b"\0")
-                if any(word.startswith(f"--conf-file={directory.absolute()}/".encode()) for word in words[1:]):
-                    found.append(int(path.parent.name))
-        return found
+    def below(directory: Path) -> Daemon:
+        """Return all dnsmasq processes that were configured below a directory, even if their files are lost."""
+        prefix = f"--conf-file={directory.absolute()}/"
+        return Daemon(lambda process: any(word.startswith(prefix) for word in process.arguments[1:]))
 
     def pid(self) -> int | None:
-        """Its process, if alive and really this network's."""
-        try:
-            pid = int(self._pid.read_text())
-            words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
-        except (OSError, ValueError):
-            return None
-        return pid if f"--conf-file={self._config}".encode() in words else None
+        return self._daemon.pid()
 
     def runs(self) -> bool:
         """Return whether dnsmasq runs, and its DNS relay if it has one. A dnsmasq that was stopped is continued."""
-        pid = self.pid()
-        if pid is not None:
+        if (pid := self.pid()) is not None:
             with contextlib.suppress(OSError):
-                if Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] in "Tt":
-                    os.kill(pid, signal.SIGCONT)
+                if Process(pid).is_stopped:
+                    self._daemon.signal(signal.SIGCONT)
         return pid is not None and not self._relay.has_exited()
 
     def end(self) -> None:
-        """Stop the process; files stay."""
+        """Stop the process, and keep its files. Raise TimeoutError."""
         self._relay.stop()
-        pid = self.pid()
-        if pid is None:
-            return
-        os.kill(pid, signal.SIGTERM)
-        deadline = time.monotonic() + STOP_S
-        while self.pid() is not None:
-            if time.monotonic() > deadline:
-                with contextlib.suppress(ProcessLookupError):
-                    os.kill(pid, signal.SIGKILL)
-                deadline += STOP_S
-            time.sleep(0.005)  # the end of a process that is no child of ours
+        self._daemon.stop(STOP_S)
 
     def stop(self) -> None:
         """Stop the process and forget all it knew."""

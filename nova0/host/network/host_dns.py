@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import os
-import select
-import signal
 import sys
 from ipaddress import ip_address
 from pathlib import Path
@@ -14,10 +11,10 @@ from typing import NamedTuple
 from nova0.host.network import dns_relay
 from nova0.objects.errors import NetworkError
 from nova0.system import programs
+from nova0.system.daemons import Daemon
 
 RESOLV_CONF, RESOLVED_UPSTREAM = Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf")
 MAX_RELAYED = 3  # The C library also uses only the first three.
-STOP_TIMEOUT_S = 5.0
 
 
 class Upstream(NamedTuple):
@@ -63,15 +60,10 @@ class Relay:
         self, host: str, directory: Path, name: str = "dns-relay", first_port: int = dns_relay.FIRST_PORT
     ) -> None:
         self._host, self._pid_file, self._first_port = host, directory / f"{name}.pid", first_port
+        self._daemon = Daemon.with_argument(self._pid_file, self._pid_file)
 
-    def pid(self, *arguments: str) -> int | None:
-        """Return the PID if the relay runs. If arguments are given, its command must also end with them."""
-        with contextlib.suppress(OSError, ValueError):
-            pid = int(self._pid_file.read_text())
-            words = os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0")[:-1]
-            if str(self._pid_file) in words and tuple(words[len(words) - len(arguments) :]) == arguments:
-                return pid
-        return None
+    def pid(self) -> int | None:
+        return self._daemon.pid()
 
     def has_exited(self) -> bool:
         return self._pid_file.exists() and self.pid() is None
@@ -79,7 +71,7 @@ class Relay:
     def start(self, namespace: str, dnsmasq_pid: int, servers: tuple[str, ...]) -> None:
         """Start the relay unless it runs for this dnsmasq and these servers. Raise NetworkError."""
         words = [str(dnsmasq_pid), str(self._pid_file), str(self._first_port), *servers]
-        if self.pid(*words) is None:
+        if Daemon(lambda process: process.arguments[-len(words) :] == words, self._pid_file).pid() is None:
             self.stop()
             done = programs.run([sys.executable, "-I", "-S", dns_relay.__file__, namespace, *words], env={})
             if done.returncode:
@@ -88,8 +80,5 @@ class Relay:
 
     def stop(self) -> None:
         """End the relay, and wait until its ports are free."""
-        if (pid := self.pid()) is not None:
-            with contextlib.suppress(ProcessLookupError), open(os.pidfd_open(pid)) as process:
-                signal.pidfd_send_signal(process.fileno(), signal.SIGKILL)
-                select.select([process], [], [], STOP_TIMEOUT_S)
+        self._daemon.stop()
         self._pid_file.unlink(missing_ok=True)

@@ -8,9 +8,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import logging
-import os
 import shutil
-import signal
 from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
@@ -404,7 +402,6 @@ class LinuxNetworkDriver(Builder):
             self._routers.apply([])
             kept = [path.name for path in self.directory.glob("*") if path.is_dir()]
             networks = sorted({device.id for device in here if device.kind != "port"} | set(kept))
-            strays = Dhcp.strays(self.directory)
             removed = [
                 f"{'gateway' if device.kind == 'door' else device.kind} {device.name}" for device in here
             ] + underlay
@@ -416,9 +413,7 @@ class LinuxNetworkDriver(Builder):
                 if self._dhcp(network_id).pid() is not None:
                     removed.append(f"DHCP server of network {network_id}")
                 self.forget(network_id)
-            for pid in strays:  # also those whose files are lost
-                with contextlib.suppress(ProcessLookupError):
-                    os.kill(pid, signal.SIGKILL)
+            Dhcp.below(self.directory).stop()
             self._bridges.unplug({device.id for device in here if device.kind == "port"})
             if rules:
                 removed.append(f"firewall tables {nft.table_name(self.cluster_id)}")

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import logging
 import os
-import posix
 import secrets
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
@@ -13,7 +12,6 @@ from typing import Any, Protocol
 
 import gevent
 import msgspec
-from gevent import socket
 from gevent.lock import RLock
 from oslo_config import cfg
 
@@ -22,11 +20,12 @@ from nova0.host.disk import ownership
 from nova0.host.virt.volumes import GuestMonitor
 from nova0.host.volumes import backup_job
 from nova0.host.volumes.restarts import Restarts
-from nova0.host.volumes.storage_daemon import Refused, has_ended
+from nova0.host.volumes.storage_daemon import Refused
 from nova0.objects.errors import CaptureInterrupted, DriverError, InstanceNotFound, NoSpace, VolumeError
 from nova0.objects.fields import Uuid
 from nova0.system import atomic_file
 from nova0.system.crashpoints import crash_point
+from nova0.system.daemons import Handle
 
 LOG = logging.getLogger(__name__)
 DIRECTORY, PASSED_FILES = "volume-exports", "images/_passed"  # Both are below state_path.
@@ -73,7 +72,7 @@ class DirectDisk:
         self._node = f"nova0-{volume_id.replace('-', '')[-20:]}"  # QEMU allows 31 characters.
         self.volume = backup_job.OpenVolume(self._execute_if_open, self._node, f"{self._node}-job", self._lend)
         self.retries = Restarts(f"server {state.server} has not released volume {volume_id}", self.release)
-        self._process: int | None = None
+        self._process: Handle | None = None
         self._watcher: gevent.Greenlet | None = None
 
     def switch(self, size: int, take_over: Callable[[contextlib.ExitStack], tuple[dict[str, Any], int] | None]) -> None:
@@ -142,7 +141,7 @@ class DirectDisk:
         if self._watcher and self._watcher is not gevent.getcurrent():
             self._watcher.kill()
         if self._process is not None:
-            posix.close(self._process)
+            self._process.close()
             self._process = None
 
     def _open_node(self, node: dict[str, Any], descriptor: int) -> None:
@@ -225,7 +224,7 @@ class DirectDisk:
         """Register the disk, and release it when the guest's process exits."""
         if pid := self._monitor.pid():
             with contextlib.suppress(ProcessLookupError):
-                self._process = os.pidfd_open(pid)
+                self._process = Handle(pid)
         self._disks.by_attachment[self.state.attachment_id] = self
         self._watcher = gevent.spawn(self._watch, verify)
 
@@ -233,7 +232,7 @@ class DirectDisk:
         if verify:
             self._verify()
         if self._process is not None:
-            socket.wait_read(self._process)
+            self._process.wait()
         self.release()
 
     def is_tracked(self) -> bool:
@@ -241,7 +240,7 @@ class DirectDisk:
         return self._disks.by_attachment.get(self.state.attachment_id) is self
 
     def _is_alive(self) -> bool:
-        return self._process is not None and not has_ended(self._process)
+        return self._process is not None and not self._process.has_exited()
 
 
 class DirectDisks:

@@ -12,7 +12,6 @@ import hashlib
 import json
 import logging
 import os
-import posix
 import random
 import re
 import shutil
@@ -22,23 +21,22 @@ from pathlib import Path
 from typing import Any
 
 import gevent
-from gevent import monkey, socket, subprocess
+from gevent import socket, subprocess
 
 from nova0.host.disk import ownership
 from nova0.host.disk.ownership import Owner
 from nova0.host.volumes import peer_sockets
 from nova0.objects.errors import NoSpace, VolumeError
+from nova0.system import daemons
 from nova0.system.packages import install_hint
 
 LOG = logging.getLogger(__name__)
 PROGRAM, PACKAGE = "qemu-storage-daemon", "qemu-system-common"
 NO_GROUP = 65534
 ANSWER_S = 20.0
-ENDS_S = 20.0  # after SIGKILL: a disk that hangs holds it for longer
 MOST_LINE = 1 << 20
 ASK_S, HANGS_S = 5.0, 20.0  # how often it is asked whether it lives, and after how long a silence it does not
-_MARK = re.compile(rb"\0socket,id=(nova0-[0-9a-f]{32}),")
-_poll = monkey.get_original("select", "poll")
+_MARK = re.compile(r"socket,id=(nova0-[0-9a-f]{32}),")
 
 Command = tuple[str, dict[str, Any]]
 Running = dict[str, list[int]]  # mark -> process ids
@@ -61,9 +59,10 @@ def running() -> Running:
     """The daemons on this machine. Each bears a mark in its command line: a file with its id could not be written on a
     full disk, nor in the same moment as it starts."""
     found: Running = {}
-    for pid in filter(str.isdecimal, os.listdir("/proc")):
-        if mark := _mark_of(int(pid)):
-            found.setdefault(mark, []).append(int(pid))
+    for process in daemons.processes():
+        with contextlib.suppress(OSError):
+            if mark := _mark_of(process):
+                found.setdefault(mark, []).append(process.pid)
     return found
 
 
@@ -119,16 +118,13 @@ class StorageDaemon:
     def __init__(self, monitor: Path, among: Running | None = None) -> None:
         self._monitor = monitor
         self._mark = "nova0-" + hashlib.sha256(os.fsencode(monitor.resolve())).hexdigest()[:32]
-        self._processes: dict[int, int] = {}  # id -> pidfd
-        for pid in (among or {}).get(self._mark, ()):
-            self._hold(pid)
-            if pid in self._processes and _mark_of(pid) != self._mark:  # the id is another's by now
-                posix.close(self._processes.pop(pid))
+        daemon = daemons.Daemon(lambda process: _mark_of(process) == self._mark)
+        self._processes = {one.pid: one for one in map(daemon.adopt, (among or {}).get(self._mark, ())) if one}
 
     @property
     def pid(self) -> int | None:
         """None where it does not run."""
-        return next((pid for pid, process in self._processes.items() if not has_ended(process)), None)
+        return next((pid for pid, process in self._processes.items() if not process.has_exited()), None)
 
     def start(self, owner: Owner, arguments: list[str], descriptors: list[int], commands: Sequence[Command]) -> None:
         """It runs and has done these commands, or it does not run."""
@@ -191,27 +187,27 @@ class StorageDaemon:
                 return False
         if pid is None or not counts():
             return False
-        with contextlib.suppress(ProcessLookupError):
-            signal.pidfd_send_signal(self._processes[pid], signal.SIGKILL)
+        self._processes[pid].signal(signal.SIGKILL)
         return True
 
     def probe_peers(self) -> bool:
         """Reset its connections to unreachable peers, and return whether it has a working connection to a server."""
-        return True in [peer_sockets.check(pid, process) for pid, process in list(self._processes.items())]
+        return True in [peer_sockets.check(pid, process.descriptor) for pid, process in list(self._processes.items())]
 
     def stop(self, graceful_s: float = 0) -> None:
         """When this returns it is gone, with all its threads: nothing more is written by it."""
         for pid, process in list(self._processes.items()):
-            ended = graceful_s and _ends(process, signal.SIGTERM, graceful_s)
-            if not ended and not _ends(process, signal.SIGKILL, ENDS_S):
-                raise VolumeError(f"{PROGRAM} (process {pid}) did not exit: check whether its disk hangs")
-            posix.close(self._processes.pop(pid))
+            try:
+                process.stop(graceful_s)
+            except TimeoutError:
+                raise VolumeError(f"{PROGRAM} (process {pid}) did not exit: check whether its disk hangs") from None
+            self._processes.pop(pid).close()
         self._monitor.unlink(missing_ok=True)
 
     def let_go(self) -> None:
         """It runs on."""
         while self._processes:
-            posix.close(self._processes.popitem()[1])
+            self._processes.popitem()[1].close()
 
     def _command(self, owner: Owner, chardev: str, arguments: list[str]) -> list[str]:
         """Return the command line, which must have `chardev` as an argument because that contains the mark."""
@@ -221,7 +217,7 @@ class StorageDaemon:
 
     def _hold(self, pid: int) -> None:
         with contextlib.suppress(ProcessLookupError):
-            self._processes[pid] = os.pidfd_open(pid)
+            self._processes[pid] = daemons.Handle(pid)
 
     @contextlib.contextmanager
     def _send(self, commands: Sequence[Command]) -> Iterator[socket.socket]:
@@ -279,37 +275,21 @@ def _answers(connection: socket.socket, count: int, within_s: float) -> list[Any
     return found[1:]
 
 
-def _mark_of(pid: int) -> str:
-    """Anybody can read a mark and put it on a process: it counts only with the real group that root starts daemons in,
-    or, without root, as our own user."""
-    ours = f"\nUid:\t{os.getuid()}\t" if os.geteuid() else f"\nGid:\t{NO_GROUP}\t"
-    try:
-        found = _MARK.search(Path(f"/proc/{pid}/cmdline").read_bytes())
-        return found[1].decode() if found and ours.encode() in Path(f"/proc/{pid}/status").read_bytes() else ""
-    except OSError:
-        return ""
+def _mark_of(process: daemons.Process) -> str:
+    """Return the mark in a daemon's command line, or an empty text for another process. Raise OSError.
+
+    Any user can imitate a mark, so it counts only with the daemons' real group or, without root, with our own user.
+    """
+    found = next(filter(None, map(_MARK.match, process.arguments[1:])), None)
+    if found and (process.real_uid == os.getuid() if os.geteuid() else process.real_gid == NO_GROUP):
+        return found[1]
+    return ""
 
 
 def _is_stopped(pid: int) -> bool:
-    try:
-        return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b") ")[2][:1] in (b"T", b"t")
-    except OSError:
-        return False
-
-
-def has_ended(process: int) -> bool:
-    """Return whether the process of a pidfd has exited."""
-    poll = _poll()
-    poll.register(process)
-    return bool(poll.poll(0))
-
-
-def _ends(process: int, by: signal.Signals, within_s: float) -> bool:
-    with contextlib.suppress(ProcessLookupError):
-        signal.pidfd_send_signal(process, by)
-    with contextlib.suppress(TimeoutError):
-        socket.wait_read(process, within_s)
-    return has_ended(process)
+    with contextlib.suppress(OSError):
+        return daemons.Process(pid).is_stopped
+    return False
 
 
 @contextlib.contextmanager

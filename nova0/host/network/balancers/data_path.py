@@ -55,7 +55,7 @@ class DataPath:
             except NetworkError:  # The rules were removed while no agent ran.
                 self._applied.rules = {}
         else:
-            slot.kill()
+            slot.daemon.stop()
             (slot.path / "applied.json").unlink(missing_ok=True)
         self._namespace = found or self._namespaces.make(balancer_id)
         self._haproxy, self._probes = Haproxy(slot, self._observed.counters), Probes(self._namespace)
@@ -123,7 +123,7 @@ class DataPath:
 
     def disconnect(self) -> None:
         """Delete the devices now, because closing sockets can keep a namespace alive for minutes."""
-        self._slot.kill()  # Clients are notified while the devices still exist.
+        self._slot.daemon.stop()  # Clients are notified while the devices still exist.
         interfaces.connect(self._networks, self._namespace, ())
 
     def close(self) -> None:

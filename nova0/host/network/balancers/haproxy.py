@@ -22,6 +22,7 @@ from nova0.host.network.balancers.slots import Slot, make_directory
 from nova0.host.network.requirements import PATH
 from nova0.objects.fields import one_line
 from nova0.system import atomic_file, programs
+from nova0.system.daemons import Daemon
 
 LOG = logging.getLogger(__name__)
 MAX_OLD_PROCESSES = 32
@@ -43,6 +44,7 @@ class Haproxy:
 
     def __init__(self, slot: Slot, counters: Counters) -> None:
         self._slot, self._counters, self._directory = slot, counters, slot.path / "haproxy"
+        self._daemon = Daemon(lambda process: process.uid == slot.uid and process.name != udp_relay.NAME)
         self._current: AdminSocket | None = None
         self._old: list[AdminSocket] = []
         self._failing_since: float | None = None
@@ -60,21 +62,21 @@ class Haproxy:
                 if time.monotonic() < self._failing_since + HUNG_AFTER_S:
                     return True
                 LOG.warning("killing the HAProxy in %s: %s", self._directory, error)
-                for pid in self._pids()[-1:]:
-                    self._slot.kill(pid)
+                if pid := self._daemon.pid():
+                    self._daemon.stop(only=pid)
             self._failing_since = None
         return self._current is not None
 
     def may_reload(self) -> bool:
         """Return False, for a limited time, while a reload would lose stick tables or leave too many old processes."""
-        pids = self._pids()
+        pids = self._daemon.pids()
         if len(pids) > MAX_OLD_PROCESSES or self._would_lose_tables():
             self._waiting_since = self._waiting_since or time.monotonic()
             if time.monotonic() < self._waiting_since + RELOAD_WAIT_S:
                 return False
         if len(pids) > MAX_OLD_PROCESSES:
             LOG.warning("too many HAProxy processes of %s have connections; ending the oldest", self._directory)
-            self._slot.kill(pids[0])
+            self._daemon.stop(only=pids[0])
         self._waiting_since = None
         return True
 
@@ -88,7 +90,7 @@ class Haproxy:
         command = [*self._confinement(config, namespace), program, "-D", "-f", FILE]
         command += ["-x", ADMIN_SOCKET] if self.runs() else []
         self._write(config.files | {SERVER_STATE: self._server_state(config)})
-        if old := self._pids():
+        if old := self._daemon.pids():
             command += ["-sf", *map(str, old)]
         try:
             with _STARTING:
@@ -127,7 +129,7 @@ class Haproxy:
         except OSError:
             self._disconnect()
         for source in list(self._counters.sources):
-            if source.isdecimal() and not os.path.exists(f"/proc/{source}/exe"):
+            if source.isdecimal() and not self._daemon.has(int(source)):
                 self._counters.finish(source)
 
     def close(self) -> None:
@@ -135,9 +137,6 @@ class Haproxy:
         self._disconnect()
         while self._old:
             self._old.pop().close()
-
-    def _pids(self) -> list[int]:
-        return [pid for pid, name in self._slot.processes().items() if name != udp_relay.NAME]
 
     def _would_lose_tables(self) -> bool:
         try:

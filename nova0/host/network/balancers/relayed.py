@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import zlib
 from collections.abc import Sequence
 from ipaddress import ip_address
@@ -16,6 +15,7 @@ from nova0.host.network.balancers.slots import Slot, make_directory
 from nova0.host.network.requirements import PATH
 from nova0.objects.network.balancers import BalancerView, Member
 from nova0.system import atomic_file, programs
+from nova0.system.daemons import Daemon
 
 
 def members(view: BalancerView) -> dict[str, Member]:
@@ -39,11 +39,12 @@ class Relay:
 
     def __init__(self, slot: Slot, namespace: str) -> None:
         self._slot, self._namespace, self._file = slot, namespace, slot.path / "relay" / "members.json"
-        self._pid = self._find() if self._file.exists() else None
+        self._daemon = Daemon(lambda process: process.uid == slot.uid and process.name == udp_relay.NAME)
+        self._pid = self._daemon.pid() if self._file.exists() else None
 
     def has_exited(self) -> bool:
         """Return whether the process should run but does not."""
-        return self._pid is not None and not os.path.exists(f"/proc/{self._pid}/exe")
+        return self._pid is not None and not self._daemon.has(self._pid)
 
     def configure(self, view: BalancerView, interfaces: Sequence[Interface]) -> None:
         """Start, update or stop the process. It is not needed for members of an IP version that no port has."""
@@ -55,7 +56,7 @@ class Relay:
         }
         if not targets:
             if self._pid is not None:
-                self._slot.kill(self._pid)
+                self._daemon.stop()
             self._pid = None
             return
         make_directory(self._file.parent, 0o2750, self._slot.uid)
@@ -65,7 +66,4 @@ class Relay:
             command += [str(self._slot.uid), str(self._file)]
             if (done := programs.run(command, env={"PATH": PATH})).returncode:
                 raise OSError(f"starting the UDP relay failed: {done.stderr[-300:]}")
-            self._pid = self._find()
-
-    def _find(self) -> int | None:
-        return next((pid for pid, name in self._slot.processes().items() if name == udp_relay.NAME), None)
+            self._pid = self._daemon.pid()

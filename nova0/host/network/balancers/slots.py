@@ -8,16 +8,14 @@ from __future__ import annotations
 
 import os
 import shutil
-import signal
-import time
 from contextlib import suppress
 from pathlib import Path
 
 from nova0.host.network.dnsmasq import Dhcp
+from nova0.system.daemons import Daemon
 
 ROOT = Path("/run/nova0-balancers")
 UIDS = range(0x7FE0_0000, 0x7FE1_0000)  # These are between the ranges of the lxc and uml drivers.
-KILL_TIMEOUT_S = 10.0
 
 
 class Slot:
@@ -25,34 +23,12 @@ class Slot:
 
     def __init__(self, uid: int) -> None:
         self.uid, self.path, self.link = uid, ROOT / str(uid), ROOT / f"{uid}.owner"
-
-    def processes(self) -> dict[int, str]:
-        """Return the names of the user's running processes by PID, the oldest first."""
-        found = []
-        for name in filter(str.isdecimal, os.listdir("/proc")):
-            with suppress(OSError):
-                if os.stat(f"/proc/{name}").st_uid == self.uid:
-                    head, _, tail = Path(f"/proc/{name}/stat").read_text(errors="replace").rpartition(") ")
-                    if (fields := tail.split())[0] != "Z":
-                        found.append((int(fields[19]), int(name), head.partition("(")[2]))
-        return {pid: name for _, pid, name in sorted(found)}
-
-    def kill(self, only: int | None = None) -> None:
-        """End the user's processes, or one of them, and wait for that. Raise TimeoutError."""
-        deadline = time.monotonic() + KILL_TIMEOUT_S
-        while pids := [pid for pid in self.processes() if only in (None, pid)]:
-            if time.monotonic() > deadline:
-                raise TimeoutError(f"process {pids[0]} of a load balancer does not exit")
-            for pid in pids:
-                with suppress(ProcessLookupError):
-                    os.kill(pid, signal.SIGKILL)
-            time.sleep(0.005)
+        self.daemon = Daemon(lambda process: process.uid == uid)  # It comprises all processes of the user.
 
     def release(self) -> None:
         """End all processes, delete the files and free the ID. Raise OSError."""
-        self.kill()
-        for config in self.path.glob("*/dnsmasq.conf"):
-            Dhcp("", config.parent).end()
+        self.daemon.stop()
+        Dhcp.below(self.path).stop()  # A dnsmasq of another user may hold a network namespace.
         with suppress(FileNotFoundError):
             shutil.rmtree(self.path)
         self.link.unlink(missing_ok=True)

@@ -22,6 +22,7 @@ from nova0.host.network.requirements import ENVIRONMENT
 from nova0.objects.errors import NetworkError
 from nova0.objects.network.dns import DnsPlan, Zone, ZoneFile, ZoneVersion
 from nova0.system import atomic_file, programs
+from nova0.system.daemons import Daemon, wait_until
 
 CONTROL_TIMEOUT_S, QUERY_TIMEOUT_S, RETRY_S = 30.0, 2.0, 30.0
 MAX_NAMED_ZONES = 100  # If more zones have changed, Knot checks all files.
@@ -31,7 +32,7 @@ class Knot(NameServer):
     def __init__(self, state: DnsState) -> None:
         super().__init__()
         self._state, self._slot = state, state.slot()
-        self._pid = next(iter(self._slot.processes()), 0) if self._slot else 0
+        self._pid = next(iter(self._slot.daemon.pids()), 0) if self._slot else 0
         self._config = ""  # Knot is known to have loaded this configuration.
         self._results: dict[str, str] = {}  # Each zone whose file Knot has read has an error or an empty text.
         self._retry_at = 0.0
@@ -68,7 +69,7 @@ class Knot(NameServer):
             self._configure(slot, plan, addresses)
             self._load_zones(slot, addresses[0])
         except subprocess.TimeoutExpired:
-            slot.kill()
+            slot.daemon.stop()
             raise NetworkError(f"Knot did not respond within {CONTROL_TIMEOUT_S:g} s, and is restarting.") from None
         return {name: error for name, error in self._results.items() if error}
 
@@ -99,9 +100,7 @@ class Knot(NameServer):
         self._config = config
 
     def _runs(self, slot: Slot) -> bool:
-        with suppress(OSError):
-            return bytes(slot.path / "knot.conf") in Path(f"/proc/{self._pid}/cmdline").read_bytes()
-        return False
+        return Daemon.with_argument(slot.path / "knot.conf").has(self._pid)
 
     def _load_zones(self, slot: Slot, address: str) -> None:
         """Load the changed zones. From time to time, also repeat the failed ones, and one to see that Knot responds."""
@@ -119,7 +118,7 @@ class Knot(NameServer):
 
 def _start(slot: Slot, zones: Path, addresses: tuple[str, ...]) -> int:
     """Replace any running Knot, and return the new PID once it accepts commands."""
-    slot.kill()
+    slot.daemon.stop()
     for address in addresses:
         _check_free(address)
     make_directory(slot.path / "run", 0o770, slot.uid)
@@ -130,14 +129,11 @@ def _start(slot: Slot, zones: Path, addresses: tuple[str, ...]) -> int:
     knotd = ["knotd", "--daemonize=.", "--config", str(slot.path / "knot.conf")]
     command = ["env", "-C", str(zones), *_as_user(slot), *may_bind, *knotd]
     done = programs.run(command, env=ENVIRONMENT, timeout_s=CONTROL_TIMEOUT_S)
-    deadline = time.monotonic() + CONTROL_TIMEOUT_S
-    while not _control(slot, "status") and slot.processes():
-        if time.monotonic() > deadline:
-            raise subprocess.TimeoutExpired(command, CONTROL_TIMEOUT_S)
-        time.sleep(0.02)
-    if not (pids := list(slot.processes())):
+    if not wait_until(lambda: _control(slot, "status") or not slot.daemon.pids(), CONTROL_TIMEOUT_S, 0.02):
+        raise subprocess.TimeoutExpired(command, CONTROL_TIMEOUT_S)
+    if (pid := slot.daemon.pid()) is None:
         raise NetworkError(f"Knot did not start: {done.stderr.strip() or _logged(slot)}")
-    return pids[-1]
+    return pid
 
 
 def _as_user(slot: Slot) -> list[str]:

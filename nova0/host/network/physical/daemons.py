@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import subprocess
-from pathlib import Path
 
 from nova0.host.network.requirements import ENVIRONMENT
 from nova0.objects.errors import NetworkError
 from nova0.system import programs
+from nova0.system.daemons import Daemon
 
 TIMEOUT_S = 10.0
 
@@ -19,12 +18,8 @@ def is_running(program: str) -> bool:
 
     D-Bus would also reach the daemon of another namespace, in which the same interface index means another device.
     """
-    own, name = os.stat("/proc/thread-self/ns/net").st_ino, f"{program[:15]}\n".encode()  # Linux truncates names.
-    for pid in filter(str.isdigit, os.listdir("/proc")):
-        with contextlib.suppress(OSError):  # The process has exited.
-            if Path("/proc", pid, "comm").read_bytes() == name and os.stat(f"/proc/{pid}/ns/net").st_ino == own:
-                return True
-    return False
+    own, name = os.stat("/proc/thread-self/ns/net").st_ino, program[:15]  # Linux truncates names.
+    return bool(Daemon(lambda one: one.name == name and os.stat(f"/proc/{one.pid}/ns/net").st_ino == own).pids())
 
 
 def call(*command: str) -> str:

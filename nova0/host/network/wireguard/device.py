@@ -6,14 +6,9 @@ Its UDP socket is always in the host's namespace, wherever the device is.
 from __future__ import annotations
 
 import base64
-import contextlib
-import os
-import select
 import shutil
-import signal
 import subprocess
-import time
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from pathlib import Path
 from typing import NamedTuple
 
@@ -24,6 +19,7 @@ from nova0.host.network.requirements import ENVIRONMENT, PATH
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import holds_control
 from nova0.system import atomic_file, programs
+from nova0.system.daemons import Daemon, wait_until
 
 SOCKETS = Path("/var/run/wireguard")  # where wg looks for a wireguard-go: one folder for all namespaces
 WAIT_S = 10.0
@@ -60,7 +56,7 @@ class Device:
             return
         self._need("wireguard-go", "wireguard-go (this kernel does not support WireGuard)")
         programs.run(["setsid", "--fork", "wireguard-go", "-f", self.name], env={"PATH": PATH, "LOG_LEVEL": "silent"})
-        if not _within(WAIT_S, self._socket.exists):
+        if not wait_until(self._socket.exists, WAIT_S):
             self.stop()
             raise NetworkError(
                 f"{self.host}: wireguard-go did not create a device: run `wireguard-go -f {self.name}` to see why"
@@ -100,10 +96,7 @@ class Device:
     def stop(self) -> None:
         """End its wireguard-go, if it has one; the device goes with that."""
         self._configured = ""
-        for path in Path("/proc").glob("[0-9]*/cmdline"):
-            with contextlib.suppress(OSError):
-                if path.read_bytes().split(b"\0")[:3] == [b"wireguard-go", b"-f", self.name.encode()]:
-                    _kill(int(path.parent.name))
+        Daemon(lambda process: process.arguments[:3] == ["wireguard-go", "-f", self.name]).stop()
         self._socket.unlink(missing_ok=True)
 
     @property
@@ -129,22 +122,3 @@ class Device:
     def _need(self, program: str, package: str) -> None:
         if shutil.which(program, path=PATH) is None:
             raise NetworkError(f"{self.host}: {program} was not found: install {package}")
-
-
-def _kill(pid: int) -> None:
-    """Returns when its device and its port are free: when its last thread has ended."""
-    process = os.pidfd_open(pid)
-    try:
-        signal.pidfd_send_signal(process, signal.SIGKILL)
-        select.select([process], [], [], WAIT_S)
-    finally:
-        os.close(process)
-
-
-def _within(seconds: float, true: Callable[[], bool]) -> bool:
-    deadline = time.monotonic() + seconds
-    while not true():
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(0.01)  # for a process that is no child of ours
-    return True

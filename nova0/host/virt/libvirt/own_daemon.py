@@ -11,7 +11,6 @@ import contextlib
 import hashlib
 import os
 import shutil
-import signal
 import socket
 import stat
 import subprocess
@@ -22,6 +21,7 @@ from pathlib import Path
 from nova0.host.virt.libvirt import confinement
 from nova0.objects.errors import DriverError
 from nova0.system import atomic_file, clock
+from nova0.system.daemons import Daemon
 from nova0.system.packages import install_hint
 
 START_S = 30.0  # a cold capability cache takes about 8 s
@@ -139,6 +139,7 @@ class OwnDaemon:
         self.socket = self.home / "run" / "libvirt-sock"
         self.logs = self.home / "log"  # its own, and below qemu/ what each guest's QEMU prints
         self._pid_file = self.home / "libvirtd.pid"
+        self._daemon = Daemon.with_argument(self.home / "libvirtd.conf", self._pid_file)
         self._identity = self.home / "host_uuid"  # stable and unlike any other daemon's on this machine
         self.without_kvm = False
 
@@ -147,14 +148,7 @@ class OwnDaemon:
         return f"qemu+unix:///system?socket={self.socket}"
 
     def pid(self) -> int | None:
-        """Its process, if it is really ours and alive."""
-        try:
-            pid = int(self._pid_file.read_text())
-            words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
-            alive = Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
-        except (OSError, ValueError, IndexError):
-            return None
-        return pid if alive and str(self.home / "libvirtd.conf").encode() in words else None
+        return self._daemon.pid()
 
     def start(self) -> None:
         """Start it unless it runs; returns when its socket answers. Raises DriverError with the remedy."""
@@ -205,19 +199,12 @@ class OwnDaemon:
 
     def stop(self) -> None:
         """End the daemon; guests run on (cut their power before, where they must go)."""
-        if (pid := self.pid()) is not None:
-            self._end(pid)
+        try:
+            self._daemon.stop(STOP_S)
+        except TimeoutError as error:
+            raise DriverError(f"{self.host}: stopping libvirtd: {error}: check whether a disk hangs") from None
         if self._identity.exists() and not self._has_guests():
             shutil.rmtree(self._memory(), ignore_errors=True)
-
-    def _end(self, pid: int) -> None:
-        os.kill(pid, signal.SIGTERM)
-        deadline = time.monotonic() + STOP_S
-        while self.pid() is not None:
-            if time.monotonic() > deadline:
-                os.kill(pid, signal.SIGKILL)
-                deadline += STOP_S
-            time.sleep(0.02)  # a daemon says nothing of its start and end
 
     def check(self) -> None:
         """Raises DriverError naming the remedy where this machine cannot start one."""
@@ -290,14 +277,10 @@ class OwnDaemon:
         return str(folder / "qemu")
 
     def _has_guests(self) -> bool:
-        for pid_file in self.home.glob("run/qemu/*.pid"):
-            with contextlib.suppress(OSError, ValueError):
-                if (
-                    f"guest={pid_file.stem},".encode()
-                    in Path(f"/proc/{int(pid_file.read_text())}/cmdline").read_bytes()
-                ):
-                    return True
-        return False
+        def qemu(pid_file: Path) -> Daemon:
+            return Daemon(lambda process: f"guest={pid_file.stem}," in " ".join(process.arguments), pid_file)
+
+        return any(qemu(pid_file).pids() for pid_file in self.home.glob("run/qemu/*.pid"))
 
     def _write_files(self, settings: dict[Path, str]) -> None:
         self.home.chmod(0o700)

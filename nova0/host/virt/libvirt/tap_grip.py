@@ -11,7 +11,10 @@ import ctypes
 import fcntl
 import os
 import struct
+from itertools import pairwise
 from pathlib import Path
+
+from nova0.system.daemons import Daemon
 
 _PIDFD_GETFD = 438  # the number of the system call, on every machine
 _TUNSETIFF, _TUNSETVNETHDRSZ = 0x400454CA, 0x400454D8
@@ -52,13 +55,8 @@ def hold(uuid: str, uid: int, taps: dict[str, bool]) -> None:
 def process_of(uuid: str, uid: int) -> int:
     """Its QEMU's pid. Raises OSError. Any user may name a guest on a program's line: only of the hypervisor's user
     it is its QEMU."""
-    for path in Path("/proc").glob("[0-9]*/cmdline"):
-        try:
-            named = f"\0-uuid\0{uuid}\0".encode() in path.read_bytes()
-            if named and f"\nUid:\t{uid}\t" in (path.parent / "status").read_text(errors="replace"):
-                return int(path.parent.name)
-        except OSError:  # it ended meanwhile
-            continue
+    if pids := Daemon(lambda one: ("-uuid", uuid) in pairwise(one.arguments) and one.real_uid == uid).pids():
+        return pids[0]
     raise OSError("the guest's QEMU process was not found")
 
 
