@@ -12,7 +12,7 @@ from typing import TypeVar
 import msgspec
 
 from nova0.config import CONF
-from nova0.controller.assembly import TAKEOVER_GRACE_S, Controller
+from nova0.controller.assembly import Controller
 from nova0.controller.compute import backup_plans, start_permission, timeouts
 from nova0.controller.compute import usage_audit as usage
 from nova0.controller.compute.expiry import servers as expired_servers
@@ -24,8 +24,7 @@ from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.errors import ApiError
-from nova0.controller.hooks import load_if_used
-from nova0.controller.hosts import balancers, fitting, name_servers
+from nova0.controller.hosts import fitting
 from nova0.controller.hosts.fitting import fitting_piece
 from nova0.controller.network import exposure
 from nova0.controller.network import facade as networks
@@ -34,7 +33,6 @@ from nova0.controller.network.routing import reconcile
 from nova0.controller.network.routing import views as routers
 from nova0.controller.network.wireguard import underlay, vpns
 from nova0.controller.scheduler.hosts import claims
-from nova0.controller.volume.encryption import wrapping
 from nova0.controller.volume.scheduler import takeover
 from nova0.controller.volume.servers import exports
 from nova0.mesh.errors import BadArguments, Busy, MeshError, NotAllowed
@@ -56,8 +54,6 @@ from nova0.objects.host import (
 )
 from nova0.objects.instance import Instance
 from nova0.objects.instance_profile import TemporaryKeys
-from nova0.objects.network.balancers import BalancerState, BalancerView
-from nova0.objects.network.dns import DnsPlan, ZoneFile, ZoneReport
 from nova0.objects.network.exposed import ExposedPorts
 from nova0.objects.network.lan_names import LanNames, LanPlan
 from nova0.objects.network.routers import RouterViews
@@ -86,7 +82,7 @@ class ConductorAgent(ConductorAPI):
         self.controller, self.store = controller, controller.store
         self._comparing: set[str] = set()  # hosts
         self._shared = networks.Shared()
-        self._dns_addresses: dict[str, tuple[str, ...]] = {}
+        self.topic_parts = list(controller.agents.values())
         self._started_at = time.monotonic()
         # The process that has the APIs replaces this with GuestRequests.admit.
         self.admit_aws_request: Callable[[InstanceRow], StreamHandler | None] = lambda server: None
@@ -109,10 +105,8 @@ class ConductorAgent(ConductorAPI):
         self._shared = networks.Shared()  # its tunnel's address may be another, which no revision tells
         if is_new_peer:
             self.controller.bus.stub(NetworkAPI).underlay_changed()
-        if self._dns_addresses.get(host, ()) != state.dns_addresses:
-            self._dns_addresses[host] = state.dns_addresses
-            if load_if_used(self.store, "dns"):
-                self.controller.bus.stub(NetworkAPI).dns_changed(True)
+        for agent in self.controller.agents.values():
+            agent.host_reported(state)
         if reported is Reported.NEW:
             log.info(
                 "registered new host %s: %s vCPUs, %s MiB, %s GiB", host, state.vcpus, state.memory_mb, state.disk_gb
@@ -287,30 +281,6 @@ class ConductorAgent(ConductorAPI):
         if self.store.read(lambda: vpns.news(host, states)):
             self.store.write(lambda: vpns.reported(host, states))
 
-    def balancer_revisions(self) -> dict[str, int]:
-        return balancers.revisions(self.store, self._host())
-
-    def balancer(self, balancer_id: str) -> BalancerView | None:
-        state_dir = self.controller.services.state_dir
-        wrapping.preload(state_dir)
-        return next(iter(self.store.read(partial(balancers.VIEW.each, self._host(), balancer_id, state_dir))), None)
-
-    def report_balancers(self, states: list[BalancerState]) -> None:
-        self.store.write(partial(balancers.REPORT.each, self._host(), states))
-
-    def dns_plan(self) -> DnsPlan:
-        if not load_if_used(self.store, "dns"):
-            return DnsPlan()
-        alive, state_dir = self.controller.liveness.alive(), self.controller.services.state_dir
-        evicted = set(self.controller.liveness.evicted())
-        return self.store.read(partial(name_servers.PLAN.one, self._host(), alive, evicted, state_dir))
-
-    def dns_zone_file(self, zone_id: str) -> ZoneFile | None:
-        return next(iter(self.store.read(partial(name_servers.ZONE_FILE.each, self._host(), zone_id))), None)
-
-    def report_dns_zones(self, reports: dict[str, ZoneReport]) -> None:
-        self.store.write(partial(name_servers.REPORT.each, self._host(), reports, self.controller.liveness.alive()))
-
     def underlay_peers(self) -> list[UnderlayPeer]:
         evicted = self.controller.bus.evicted_hosts()
         return self.store.read(lambda: underlay.peers(evicted))
@@ -388,20 +358,6 @@ class ConductorAgent(ConductorAPI):
         """Routers get candidates in place of hosts that are down or have left their external network."""
         settled = time.monotonic() - self._started_at > SETTLED_S
         return f"changed: {reconcile.tend(self.store, self.controller.liveness, silent_is_down=settled)}"
-
-    @every(5)
-    def move_balancers(self) -> str:
-        """Move the load balancers of lost hosts. The controller also does this as soon as a host goes down."""
-        return f"changed: {self.controller.move_balancers()}"
-
-    @every(5)
-    def update_dns_statuses(self) -> str:
-        """Stop waiting for name servers that have become unreachable."""
-        alive = self.controller.liveness.alive()
-        updates = partial(name_servers.STATUS_UPDATES.one, alive)
-        is_settled = time.monotonic() - self._started_at > TAKEOVER_GRACE_S
-        is_due = is_settled and load_if_used(self.store, "dns") and self.store.read(updates)
-        return f"changed: {len(self.store.write(lambda: [write() for write in updates()])) if is_due else 0}"
 
     @every(5)
     def close_volume_exports(self) -> str:

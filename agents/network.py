@@ -7,7 +7,9 @@ is in nova0/host/network.
 from __future__ import annotations
 
 from nova0.host.compute.compute_host import ComputeHost
+from nova0.host.exposure.feature import Exposure
 from nova0.host.exposure.tunnels import Tunnels
+from nova0.host.lan_names.feature import Announcer
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import every
 from nova0.objects.network.topology import NetworkView
@@ -16,10 +18,13 @@ from nova0.rpcapi.network import NetworkAPI
 
 class NetworkAgent(NetworkAPI):
     def __init__(self, machine: ComputeHost) -> None:
-        self.networks, self.exposure, self.balancers = machine.networks, machine.exposure, machine.balancers
-        self.dns_zones = machine.dns_zones
+        self.networks, self.exposure, self.lan_names = (
+            machine.networks,
+            machine.feature(Exposure),
+            machine.feature(Announcer),
+        )
+        self.topic_parts = self._features = machine.features
         self.tunnels = Tunnels(machine.bus, self.networks.socket, machine.guests.wait_until_off_at)
-        self.lan_names = machine.lan_names
         machine.bus.on_gap(self.missed)
 
     def changed(self, network_id: str, revision: int) -> None:
@@ -39,14 +44,6 @@ class NetworkAgent(NetworkAPI):
             self.networks.vpns_wanted = True
             self.networks.refresh_soon()
 
-    def balancers_changed(self, host: str) -> None:
-        if host == self.networks.host:
-            self.balancers.refresh_soon()
-
-    def dns_changed(self, all_hosts: bool) -> None:
-        if all_hosts or self.dns_zones.addresses():
-            self.dns_zones.refresh_soon()
-
     def underlay_changed(self) -> None:
         if self.networks.driver.underlay is not None:
             self.audit()
@@ -62,7 +59,7 @@ class NetworkAgent(NetworkAPI):
 
     def exposed_changed(self, host: str) -> None:
         if host == self.networks.host:
-            self.exposure.known.refresh_soon()
+            self.exposure.refresh_soon()
 
     def expose(self, exposed_id: str) -> bool:
         return self.exposure.expose(exposed_id)
@@ -80,7 +77,5 @@ class NetworkAgent(NetworkAPI):
         """Compare with the store, whatever was or was not received."""
         self.networks.peers_wanted = self.networks.vpns_wanted = True
         self.networks.refresh_soon()
-        self.dns_zones.refresh_soon()
-        self.balancers.refresh_soon()
-        self.exposure.known.refresh_soon()
-        self.lan_names.refresh_soon()
+        for feature in self._features:
+            feature.refresh_soon()

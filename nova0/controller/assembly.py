@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -25,15 +25,16 @@ from nova0.controller.compute.instance_view import instance_of
 from nova0.controller.compute.metrics import ServerMetrics
 from nova0.controller.conductor.base import OperationContext
 from nova0.controller.conductor.engine import Engine
+from nova0.controller.conductor.service_agent import ServiceAgent
 from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.changes.batch import ADMINS, change
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
-from nova0.controller.db.store import Store, StoreUnavailable, Topic
-from nova0.controller.hosts import balancers, privacy, shutdowns
+from nova0.controller.db.store import Store, Topic
+from nova0.controller.hosts import privacy, shutdowns
 from nova0.controller.hosts.fitting import REFUSED
-from nova0.controller.hosts.liveness import HostLiveness
+from nova0.controller.hosts.liveness import TAKEOVER_GRACE_S, HostLiveness
 from nova0.controller.image import catalogue as images
 from nova0.controller.image import storage
 from nova0.controller.image.cleaner import Cleaner
@@ -45,6 +46,7 @@ from nova0.controller.notifications.publisher import Publisher
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.scheduler import Scheduler
 from nova0.controller.services import Services
+from nova0.controller.specs import registry
 from nova0.controller.traces.collector import Collector
 from nova0.controller.upkeep import Upkeep
 from nova0.mesh.bus import Bus, Member, Status
@@ -62,7 +64,6 @@ from nova0.system.threads import Mailbox
 
 log = logging.getLogger(__name__)
 MAX_CONCURRENT_MEASUREMENTS = 256
-TAKEOVER_GRACE_S = 10.0
 
 TELL_S = 0.05  # network changes are gathered this long and cast once
 # After each cast, every host of a network fetches all its ports. Casts for new servers therefore keep a distance that
@@ -79,7 +80,6 @@ class Controller:
     ) -> None:
         self.store, self.bus, self.cluster_id = store, bus, cluster_id
         hooks.load(store)
-        self._started_at: float | None = None
         self.liveness = HostLiveness(bus)
         self.scheduler = Scheduler(store, self.liveness)
         self.networks = NetworkTeller(store, bus)
@@ -96,6 +96,10 @@ class Controller:
             networks_changed=self.networks.changed,
             ports_changed=self.networks.ports_changed,
         )
+        self.agents: dict[str, ServiceAgent] = {
+            spec.name: registry.resolve(spec.agent)(spec.name, self.context) for spec in registry.specs() if spec.agent
+        }
+        self._announcements = Mailbox(self._announce)
         self.traces = Collector(store, bus, self.liveness)
         self.engine = Engine(self.context, owner, self.traces)
         self.publisher = Publisher(store, bus)
@@ -131,7 +135,9 @@ class Controller:
             log.warning("allocation audit: %s", line)
         self.store.write(images.requeue)
         self.scheduler.stale()
-        self._started_at = time.monotonic()
+        for agent in self.agents.values():
+            agent.started_at = time.monotonic()
+        self.store.subscribe(Topic.SERVICES, self._announcements.post)
         self.bus.on_member(self._member_changed)
         self._shutdowns.changed()
         self.networks.start()
@@ -145,7 +151,8 @@ class Controller:
 
     def stop(self, timeout_s: float = 5.0) -> None:
         """Steps of operations under way get `timeout_s` to end; the others are taken up after the next start."""
-        self._started_at = None
+        for agent in self.agents.values():
+            agent.started_at = None
         self._shutdowns.stop()
         self.cells.stop()
         self.metrics.stop()
@@ -156,6 +163,7 @@ class Controller:
         self.engine.stop(timeout_s)
         self.publisher.stop()
         self.networks.stop()
+        self._announcements.close()
         self.lan_names.stop()
 
     @contextmanager
@@ -166,19 +174,18 @@ class Controller:
             yield
             self.scheduler.host_states.start_over()
 
-    def move_balancers(self) -> int:
-        """Let other hosts take over the load balancers of lost hosts, and return the number of changes."""
-        if self._started_at is not None:
-            with suppress(StoreUnavailable):  # The store has logged the cause, and the next call tries again.
-                return balancers.replace_lost_hosts(self.store, self.liveness, time.monotonic() - self._started_at)
-        return 0
+    def _announce(self, notice: str | None) -> None:
+        if notice:
+            service, _, detail = notice.partition(":")
+            gevent.spawn(self.agents[service].announce, detail)
 
     def _member_changed(self, member: Member, before: Status) -> None:
         news = None if member.host in self.liveness.evicted() else change("hosts", ADMINS)  # its servers are UNKNOWN
         gevent.spawn_later(BELIEVED_S, self.store.publish, Topic.CHANGES, news)
         if ComputeAPI.topic in member.topics:
             if member.status is Status.DOWN:
-                gevent.spawn(self.move_balancers)
+                for agent in self.agents.values():
+                    gevent.spawn(agent.host_went_down)
             if news is None:  # The host was evicted.
                 gevent.spawn(departure.withdraw_shares, self.store, [member.host])
             if member.status is Status.LEFT or (member.status is Status.UP and before is not Status.SUSPECT):
@@ -207,8 +214,6 @@ class NetworkTeller:
             Topic.ROUTERS: Mailbox(self._router_changed),
             Topic.VPNS: Mailbox(lambda host: gevent.spawn(bus.stub(NetworkAPI).vpns_changed, host)),
             Topic.EXPOSED: Mailbox(lambda host: host and gevent.spawn(bus.stub(NetworkAPI).exposed_changed, host)),
-            Topic.DNS: Mailbox(lambda what: what and gevent.spawn(bus.stub(NetworkAPI).dns_changed, what == "zones")),
-            Topic.BALANCERS: Mailbox(lambda host: host and gevent.spawn(bus.stub(NetworkAPI).balancers_changed, host)),
         }
         self._wakeup = Event()
         self._greenlet: gevent.Greenlet | None = None

@@ -75,5 +75,6 @@ def load_if_used(store: Store, name: str) -> bool:
 
 
 def _import(spec: ServiceSpec) -> None:
-    for reference in (*spec.tables, *spec.hooks.values(), *(data.index_class for data in spec.data)):
+    drains = (reference for one in spec.drained for reference in (one.names, one.move))
+    for reference in (*spec.tables, *spec.hooks.values(), *(data.index_class for data in spec.data), *drains):
         registry.resolve(reference)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import inspect
 import typing
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from enum import StrEnum
 from typing import Any, ClassVar, NamedTuple, TypeVar
 
@@ -126,6 +126,7 @@ class Surface:
     topic: ClassVar[str] = ""
     served_by: ClassVar[Role | tuple[Role, ...]] = ()
     heard_by: ClassVar[Role | tuple[Role, ...]] = ()
+    topic_parts: Sequence[Surface] = ()  # The methods and timers of these agents are offered under this agent's topic.
 
     def __init_subclass__(cls, **more: Any) -> None:
         super().__init_subclass__(**more)

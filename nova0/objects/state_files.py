@@ -55,14 +55,15 @@ KEY_PATTERN = (
 # These contain the keys and make a machine the controller, so each backup has them.
 IDENTITY = ("mesh", "secrets", "tls", "token.key", "volume.kek", "role.json")
 
-# The remaining names are globs. An interrupted removal needs the files of ROLE to continue.
+# The remaining names are globs, and host features declare further ones.
+# An interrupted removal needs the files of ROLE to continue.
 ROLE = ("role.*", "leaving.json*", "outside.json*")
 LOCAL = (
     *("run", "log", "own", "token.key?*", "store.sqlite*", "standby", "standby.json", "demoted", "adoptable.json"),
     *("build", "instances", "instances-records", "networks", "libvirt", "ssh", "lxc", "uml", "baremetal"),
-    *("kvm.json*", "host-options.json*", "fake-guests.*", "fake-networks.*", "exposed-ports.*", "underlay", "dns"),
+    *("kvm.json*", "host-options.json*", "fake-guests.*", "fake-networks.*", "underlay"),
     *("volumes", "volume-records", "volume-exports", "volume-connectors", "volume-copies", "volume-tls"),
-    *("lan-names.json*", "history", "addons"),
+    *("history", "addons"),
     *ROLE,
 )
 ALL = (*(one.path for one in _FIXED), _SERVICES, *IDENTITY, *LOCAL)

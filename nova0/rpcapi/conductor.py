@@ -25,8 +25,6 @@ from nova0.objects.host import (
 )
 from nova0.objects.instance import Instance
 from nova0.objects.instance_profile import TemporaryKeys
-from nova0.objects.network.balancers import MAX_BALANCERS, BalancerState, BalancerView
-from nova0.objects.network.dns import MAX_ZONES, DnsPlan, ZoneFile, ZoneReport
 from nova0.objects.network.exposed import ExposedPorts
 from nova0.objects.network.lan_names import LanNames, LanPlan
 from nova0.objects.network.routers import RouterViews
@@ -160,31 +158,6 @@ class ConductorAPI(Surface):
     @call(timeout=NORMAL, allow=HOST, repeatable=True)
     def underlay_peers(self) -> list[UnderlayPeer]:  # type: ignore[empty-body]
         """Return the reported details of the hosts that encrypt their tunnels, excluding evicted hosts."""
-
-    @call(timeout=NORMAL, allow=HOST, repeatable=True)
-    def balancer_revisions(self) -> Annotated[dict[Uuid, Generation], Meta(max_length=MAX_BALANCERS)]:  # type: ignore[empty-body]
-        """Return the revision of each load balancer that the calling host must run."""
-
-    @call(timeout=NORMAL, allow=HOST, repeatable=True)
-    def balancer(self, balancer_id: Uuid) -> BalancerView | None:
-        """Return a load balancer, or None if it is not assigned to the calling host. Raises NetworkError if its
-        certificates cannot be decrypted."""
-
-    @call(timeout=NORMAL, allow=HOST, repeatable=True)
-    def report_balancers(self, states: Annotated[list[BalancerState], Meta(max_length=MAX_BALANCERS)]) -> None:
-        """Record the states of some of the calling host's load balancers. Those of other hosts are ignored."""
-
-    @call(timeout=NORMAL, allow=HOST, repeatable=True)
-    def dns_plan(self) -> DnsPlan:  # type: ignore[empty-body]
-        """List the DNS zones and their name servers."""
-
-    @call(timeout=NORMAL, allow=HOST, repeatable=True)
-    def dns_zone_file(self, zone_id: Uuid) -> ZoneFile | None:
-        """Return the records of a zone, or None if it was deleted or the calling host is not a name server."""
-
-    @call(timeout=NORMAL, allow=HOST, repeatable=True)
-    def report_dns_zones(self, reports: Annotated[dict[Uuid, ZoneReport], Meta(max_length=MAX_ZONES)]) -> None:
-        """Record the serials with which the calling host answers. It is ignored unless it is a name server."""
 
     @cast(allow=HOST)
     def power_changed(self, uuid: Uuid, generation: Generation, power_state: PowerState, reason: Line = "") -> None:

@@ -33,14 +33,6 @@ class NetworkAPI(Surface):
         """Notify `host` to call `ConductorAPI.vpns` again."""
 
     @cast(allow=CONTROLLER)
-    def balancers_changed(self, host: HostName) -> None:
-        """Notify `host` to call `ConductorAPI.balancer_revisions` again."""
-
-    @cast(allow=CONTROLLER)
-    def dns_changed(self, all_hosts: bool) -> None:
-        """Notify the name servers, or all hosts, to call `ConductorAPI.dns_plan` again."""
-
-    @cast(allow=CONTROLLER)
     def underlay_changed(self) -> None:
         """Notify the hosts that encrypt their tunnels to call `ConductorAPI.underlay_peers` again."""
 

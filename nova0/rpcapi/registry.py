@@ -7,10 +7,15 @@ from nova0.system import plugins
 
 
 def surfaces() -> list[type[Surface]]:
-    """Every surface of this package. Who calls it knows from then on which roles answer their topics."""
-    found: dict[str, type[Surface]] = {}
+    """Return one surface with all methods of each topic. The call also declares which roles may answer the topics."""
+    found: dict[str, list[type[Surface]]] = {}
     for module in plugins.modules("nova0.rpcapi"):
         for value in vars(module).values():
-            if isinstance(value, type) and issubclass(value, Surface) and value.topic:
-                found[value.topic] = value
-    return [found[topic] for topic in sorted(found)]
+            is_surface = isinstance(value, type) and issubclass(value, Surface) and value.topic
+            if is_surface and value.__module__ == module.__name__:
+                found.setdefault(value.topic, []).append(value)
+    return [_combined(*found[topic]) for topic in sorted(found)]
+
+
+def _combined(*parts: type[Surface]) -> type[Surface]:
+    return type(f"{parts[0].topic.title()}API", parts, {}) if len(parts) > 1 else parts[0]

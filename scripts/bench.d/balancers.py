@@ -26,7 +26,7 @@ from reports import measured, save_report
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from nova0.host.network.balancers import slots
+from nova0.host.features import slots
 from nova0.objects.network.topology import kept_view
 from tests.vm.balancer_cloud import BalancerCloud, fetch
 from tests.vm.hosts import Switch, run

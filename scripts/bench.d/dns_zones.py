@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import io
 import os
+import shutil
 import sys
 import tempfile
 import time
@@ -20,7 +21,7 @@ from reports import measured, save_report
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from nova0.host.network.dns.name_server import is_installed
+from nova0.host.network.requirements import PATH
 from tests.vm.dns_cloud import DnsCloud, dig, dns_cloud
 from tests.vm.hosts import Switch, run
 from tests.waiting import wait_until
@@ -55,7 +56,7 @@ def _rows(cloud: DnsCloud, switch: Switch) -> list[str]:
 
 def main() -> None:
     argparse.ArgumentParser(prog="scripts/bench dns", description=__doc__).parse_args()
-    if os.geteuid() or not is_installed():
+    if os.geteuid() or not shutil.which("knotd", path=PATH):
         sys.exit("This benchmark needs root and the packages knot and bind9-dnsutils.")
     lines = [f"{measured('Knot ' + run('knotd', '-V').splitlines()[0].split()[-1])}.", ""]
     lines += ["| Quantity | Result | dig alone | Goal |", "|---|---|---|---|"]

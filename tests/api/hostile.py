@@ -13,7 +13,7 @@ from io import BytesIO
 from typing import Any
 from urllib.parse import quote, quote_from_bytes
 
-from nova0.controller import api
+from nova0 import controller
 from nova0.controller.api import compute, identity, image, mesh, network, placement, volume
 from nova0.controller.api import nova0 as own
 from nova0.controller.api.microversion import MAXIMUM, MINIMUM
@@ -258,7 +258,9 @@ def routes() -> Iterator[tuple[str, Route]]:
 def schemas() -> Iterator[tuple[str, dict[str, Any]]]:
     """Every schema of the API's modules, those of routes included, with where it stands."""
     yield "quotas.update_schema", quotas.update_schema()
-    for _, name, _ in pkgutil.walk_packages(api.__path__, api.__name__ + "."):
+    for _, name, _ in pkgutil.walk_packages(controller.__path__, controller.__name__ + "."):
+        if ".api." not in name:
+            continue
         if name.endswith("image.schemas"):
             continue  # what it publishes is for clients; nothing is checked by it
         if name.endswith("aws.shapes"):

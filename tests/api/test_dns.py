@@ -11,10 +11,10 @@ from gevent.event import Event
 from nova0.cli.cloud import dns_zones
 from nova0.config import CONF
 from nova0.controller.api import paging
-from nova0.controller.api.dns import listing
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import check_budget
 from nova0.controller.dns import administration, contents, syntax, tasks, zone_file
+from nova0.controller.dns.api.v2 import listing
 from nova0.controller.dns.tables import POOL_ID, TsigKeyRow, ZoneRow
 from tests.api import test_group_rules
 from tests.api.external_accounts import ok

@@ -91,9 +91,9 @@ import pathlib, sys, pytest
 from tests.operations.world import CONTROLLER, World
 world = World(pathlib.Path(sys.argv[1]), pytest.MonkeyPatch())
 world.boot()
-world.machines[CONTROLLER].move_balancers()
+world.machines[CONTROLLER].agents["balancer"].move_balancers()
 assert world.request("GET", "/nova0/v1/health-issues").ok
-packages = ("controller.balancer.", "controller.secrets.", "api.balancer", "api.secrets", "network.balancers.")
+packages = ("controller.balancer.", "controller.secrets.", "api.secrets", "host.balancers.")
 print(*sorted(name.rpartition(".")[2] for name in sys.modules if any(one in name for one in packages)))
 world.close()
 """
@@ -103,5 +103,5 @@ world.close()
 def test_a_cloud_that_does_not_use_them_imports_only_their_declarations(tmp_path):
     command, root = [sys.executable, "-c", UNUSED, tmp_path], Path(__file__).parents[2]
     done = subprocess.run(command, capture_output=True, text=True, cwd=root, timeout=120)
-    entry_points = {"driver", "slots", "secrets", "service"}  # These are the host's interface and the API's dispatcher.
+    entry_points = {"agent", "feature", "inventory", "driver", "secrets", "service"}  # They wait for the first use.
     assert set(done.stdout.split()) - entry_points == {"spec"}, done.stderr[-2000:]

@@ -24,6 +24,7 @@ from nova0.cli.cloud import clouds
 from nova0.cli.main import main
 from nova0.config import CONF
 from nova0.host.exposure import known, tunnels
+from nova0.host.exposure.feature import Exposure
 from nova0.host.network.none import NoopNetworkDriver
 from nova0.mesh.errors import NotAllowed, Unreachable
 from nova0.objects.host import Carries
@@ -120,7 +121,7 @@ def lab(compute, monkeypatch):
         return SimpleNamespace(socket=Near)
 
     monkeypatch.setattr(NoopNetworkDriver, "namespace", namespace)
-    monkeypatch.setattr(known, "APART_S", 0.01)
+    monkeypatch.setattr(Exposure, "min_interval_s", 0.01)
     with ExitStack() as stack:
         made = Lab(compute, stack)
         made.enable("east")
@@ -251,7 +252,7 @@ def test_what_is_taken_or_not_for_members_is_refused_with_nothing_left(lab):
     with socket.create_server((ADDRESSES["east"], 20001)):
         lab.start("east")
         assert "cannot expose port 20001" in cloud.admin.get("/nova0/v1/troubles").text
-    lab.hosts["east"].exposure.known.refresh()
+    lab.hosts["east"].feature(Exposure).refresh()
     assert lab.reaches(exposed) == "east"
 
 

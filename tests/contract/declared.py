@@ -5,6 +5,7 @@ from functools import cache
 from pathlib import Path
 
 from nova0.controller.specs import registry
+from nova0.host.features import specs
 
 ADDITIONS = Path(__file__).parents[1] / "additions/service"
 ADDONS = [spec for spec in registry.specs() if spec.supervisor]  # Each needs a download, so it has its own test file.
@@ -16,6 +17,8 @@ SPECS = sorted(
     ],
     key=lambda spec: spec.layer,
 )
+HOST_SPECS = [*specs.specs(), *(runpy.run_path(str(one))["SPEC"] for one in ADDITIONS.glob("host/*/spec.py"))]
+HOST_FILES = [glob for spec in HOST_SPECS for glob in spec.files]
 OWNED = {kind.name: (spec, kind) for spec in SPECS for kind in spec.owned}
 CHECKS = [check.name for spec in SPECS for check in spec.checks]
 # An incompatible host needs another release, so tests/upgrade/test_running_cloud.py verifies `versions`. The other

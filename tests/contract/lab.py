@@ -8,6 +8,7 @@ import pytest
 import requests
 from botocore.exceptions import ClientError
 
+from nova0.system.daemons import Daemon
 from tests import stores
 from tests.aws.clouds import ISOLATED, Account
 from tests.contract import declared
@@ -228,3 +229,5 @@ def running(folder, **options):
         finally:
             for one in lab.machines:
                 one.kill()
+                for glob in declared.HOST_FILES:  # The daemons of the additions outlive the agents.
+                    Daemon.with_argument(one.state / glob).stop()

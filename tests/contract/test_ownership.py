@@ -11,7 +11,8 @@ import requests
 from nova0.controller.identity.class_list import CLASS
 from nova0.controller.specs.model import Cells, Expiry
 from nova0.objects import state_files
-from tests.contract.declared import ADDONS, OWNED, SPECS, example
+from nova0.system.daemons import Daemon
+from tests.contract.declared import ADDONS, HOST_FILES, OWNED, SPECS, example
 from tests.contract.lab import IDENTITY, refusal, running
 from tests.waiting import wait_until
 
@@ -229,6 +230,17 @@ def test_every_table_is_declared_as_granting_access_or_not(lab):
     assert sorted(declared) == sorted(tables - joins - {"schema_version"})
 
 
+def test_the_sample_service_reaches_its_host_and_has_a_command(lab):
+    def saved_ids():
+        return file.read_text() if (file := lab.host.state / "notes.json").exists() else ""
+
+    id = lab.admin.call("POST", "/notes/v1/notes", {"note": {"title": "shopping", "text": "milk"}})["note"]["id"]
+    wait_until(lambda: id in saved_ids() and Daemon.with_argument(lab.host.state / "notes.json").pids())
+    assert lab.controller.run("notes", OS_CLOUD="nova0-admin").stdout == "shopping\n"
+    lab.admin.call("DELETE", f"/notes/v1/notes/{id}")
+    wait_until(lambda: id not in saved_ids())
+
+
 def test_every_file_of_the_state_directories_is_declared(lab, owner):
     directories = {data.directory.path for spec in SPECS for data in spec.data}
     keys = {key for spec in SPECS for key in spec.keys}
@@ -236,7 +248,7 @@ def test_every_file_of_the_state_directories_is_declared(lab, owner):
 
     def is_declared(name):
         top = name.partition("/")[0]
-        is_local = any(fnmatch(top, one) for one in (*state_files.LOCAL, ".nova0", ".*.new"))
+        is_local = any(fnmatch(top, one) for one in (*state_files.LOCAL, *HOST_FILES, ".nova0", ".*.new"))
         return (
             is_local or top in ("mesh", "tls") or name in keys or any(name.startswith(f"{one}/") for one in directories)
         )

@@ -601,7 +601,9 @@ def test_an_administrator_by_http_reaches_no_wrong_server(lab):
         with pytest.raises((Unreachable, BadArguments)):
             bridge.call(agent, method, {}, timeout_s=5, request_id=None, context={})
     rows = [row for row in bridge.surfaces(None) if row["agent"] == "conductor"]
-    assert {row["method"] for row in rows} == set(ConductorAPI.methods())
+    assert {row["method"] for row in rows} == {
+        name for one in OURS if one.topic == "conductor" for name in one.methods()
+    }
     assert [row for row in lab.asked if row[0] == "evil/host"] == []
 
 

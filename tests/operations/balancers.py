@@ -6,6 +6,7 @@ import pytest
 import requests
 
 from nova0.controller.network.routing import audit
+from nova0.host.balancers.feature import Balancers
 from tests.waiting import wait_until
 
 LBAAS, NETWORK = "/load-balancer/v2/lbaas", "/network/v2.0"
@@ -70,7 +71,7 @@ class Api:
     def view(self, balancer):
         """Return what the load balancer's host runs."""
         self.wait(balancer)
-        return self.world.machines[self.host(balancer)].balancers._running[balancer["id"]][0].view
+        return self.world.machines[self.host(balancer)].feature(Balancers)._running[balancer["id"]].balancer.view
 
 
 @pytest.fixture

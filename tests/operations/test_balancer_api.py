@@ -5,8 +5,8 @@ from functools import partial
 import pytest
 
 from nova0.controller import tls
-from nova0.controller.api.balancer import views as api_views
 from nova0.controller.balancer import change, consistency, placement, service, validation
+from nova0.controller.balancer.api.v2 import views as api_views
 from nova0.controller.db import store
 from nova0.controller.network import views
 from nova0.objects.network.balancers import MAX_PARTS

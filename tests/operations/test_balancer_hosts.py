@@ -5,9 +5,9 @@ import json
 import pytest
 
 from nova0.controller.auth.expiry import EXPIRES_AT
-from nova0.controller.balancer import expiry, host_views, reports
+from nova0.controller.balancer import expiry, host_views, reports, takeover
 from nova0.controller.db.identity_tables import ProjectRow
-from nova0.controller.hosts import balancers as takeover
+from nova0.host.balancers.feature import Balancers
 from nova0.objects.network.balancers import BalancerState, Statistics
 from tests.operations import balancers
 from tests.operations.test_workflows import ended, start
@@ -86,11 +86,11 @@ def test_another_host_takes_over_as_soon_as_one_is_available(api, world):
     world.kill("lab1")
     assert "no other host" in api.wait(made, operating_status="ERROR")["fault"]
     world.only("lab1", "lab2")
-    world.machines[CONTROLLER].move_balancers()
+    world.machines[CONTROLLER].agents["balancer"].move_balancers()
     api.wait(made, operating_status="ONLINE", fault=None)
     assert bindings(world, made) == {"lab2": True} and api.view(made).listeners
     world.heal()
-    assert world.machines[CONTROLLER].move_balancers() == 0 and api.host(made) == "lab2"
+    assert world.machines[CONTROLLER].agents["balancer"].move_balancers() == "changed: 0" and api.host(made) == "lab2"
 
 
 def test_a_host_that_has_not_reported_yet_gets_a_grace_period(api, world, monkeypatch):
@@ -110,7 +110,7 @@ def test_a_machine_that_runs_without_its_agents_keeps_it_until_it_is_forced_down
     api("POST", f"pools/{made['pools'][0]['id']}/members", member=balancers.member(3, subnet_id=api.subnet()["id"]))
     assert api.host(made) == host
     world.fence(host)
-    world.machines[CONTROLLER].move_balancers()
+    world.machines[CONTROLLER].agents["balancer"].move_balancers()
     assert api.wait(made, fault=None) and api.host(made) != host
 
 
@@ -122,13 +122,15 @@ def test_a_drain_moves_it_or_says_that_it_remains(api, world):
     [result] = ended(world, start(world, "drain", {"host": "lab1"}))["results"]
     assert (result["name"], result["outcome"], result["location"]) == ("web", "moved", "lab2")
     assert api.show(made)["provisioning_status"] == "ACTIVE"
-    wait_until(lambda: not world.machines["lab1"].balancers._running)
+    wait_until(lambda: not world.machines["lab1"].feature(Balancers)._running)
 
 
 def test_without_haproxy_the_refusal_says_what_to_install(api, world, monkeypatch):
     for is_installed in (False, True):
         for host in HOSTS:
-            monkeypatch.setattr(world.machines[host].resources, "_runs_balancers", lambda value=is_installed: value)
+            monkeypatch.setattr(
+                world.machines[host].feature(Balancers), "is_installed", lambda value=is_installed: value
+            )
             world.machines[host].resources.report()
         if not is_installed:
             api.refused(

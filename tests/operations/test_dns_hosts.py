@@ -2,11 +2,13 @@
 
 import pytest
 
-from agents import conductor
+from nova0.controller.dns import agent as dns_agent
 from nova0.controller.dns import reports, serving
 from nova0.controller.dns.tables import RecordSetRow, ZoneRow
 from nova0.controller.hosts import shutdowns
+from nova0.host.dns.feature import DnsZones
 from nova0.objects.network.dns import ZoneReport
+from nova0.rpcapi.dns import DnsControllerAPI
 from tests.operations.balancers import Api
 from tests.operations.world import CONTROLLER, HOSTS
 from tests.waiting import wait_until
@@ -42,7 +44,7 @@ def zone(world):
 
 
 def server(world, host):
-    return world.machines[host].dns_zones._name_server()
+    return world.machines[host].feature(DnsZones)._name_server()
 
 
 def issues(world):
@@ -56,7 +58,7 @@ def test_a_change_is_active_when_all_name_servers_have_it(world, zone):
     assert zone.request("GET", f"{zone.path}/nameservers").json()["addresses"] and not issues(world)
     zone.request("DELETE", zone.path)
     wait_until(lambda: not any(server(world, host).versions for host in HOSTS))
-    wait_until(lambda: not world.machines["lab1"].dns_zones._greenlets)
+    wait_until(lambda: not world.machines["lab1"].feature(DnsZones).reconciler.is_active)
 
 
 def test_a_failure_on_one_host_is_an_error_until_it_is_fixed(world, zone, monkeypatch):
@@ -70,8 +72,8 @@ def test_a_failure_on_one_host_is_an_error_until_it_is_fixed(world, zone, monkey
 
 
 def test_unreachable_hosts_do_not_count_and_catch_up(world, zone, monkeypatch):
-    monkeypatch.setattr(conductor, "TAKEOVER_GRACE_S", 0)
-    agent = conductor.ConductorAgent(world.machines[CONTROLLER])
+    monkeypatch.setattr(dns_agent, "TAKEOVER_GRACE_S", 0)
+    agent = world.machines[CONTROLLER].agents["dns"]
     for hosts, status in ((HOSTS[:1], "ACTIVE"), (HOSTS[1:], "ERROR")):
         for host in hosts:
             world.kill(host)
@@ -88,27 +90,28 @@ def test_a_restored_store_continues_above_the_serial_of_the_hosts(world, zone, l
     zone.change()
     served = zone.wait("ACTIVE")
     world.store.write(ZoneRow.update(serial=served - lost, applied=served - lost, updated_at=1).execute)
-    world.machines["lab1"].dns_zones.refresh_soon()
+    world.machines["lab1"].feature(DnsZones).refresh_soon()
     wait_until(lambda: zone.wait("ACTIVE") > served)
 
 
 def test_an_outdated_store_changes_nothing_until_it_is_accepted(world, zone, monkeypatch):
     before = dict(server(world, "lab1").versions)
     with monkeypatch.context() as patch:
-        patch.setattr(world.machines["lab1"].dns_zones, "_store_mismatch", lambda: "older")
+        patch.setattr(world.machines["lab1"].bus, "store_mismatch", lambda: "older")
         zone.change()
         zone.wait("ERROR")
         zone.request("DELETE", zone.path)
-        world.machines["lab1"].dns_zones._synchronize()
+        world.machines["lab1"].feature(DnsZones).refresh_soon()
+        assert world.machines["lab1"].feature(DnsZones).reconciler.request().get() == "older"
         assert server(world, "lab1").versions == before
     wait_until(lambda: not server(world, "lab1").versions)
 
 
 def test_other_hosts_get_no_records_and_a_zone_needs_a_name_server(world, zone, monkeypatch):
-    serial, stub = zone.show()["serial"], world.machines["lab1"].conductor()
+    serial, stub = zone.show()["serial"], world.machines["lab1"].bus.stub(DnsControllerAPI)
     with monkeypatch.context() as patch:
         for host in HOSTS:
-            patch.setattr(world.machines[host].dns_zones, "_addresses", ())
+            patch.setattr(world.machines[host].feature(DnsZones), "_addresses", ())
             world.machines[host].resources.report()
         stub.report_dns_zones({zone.id: ZoneReport(serial + 9, is_ahead=True)})
         assert stub.dns_zone_file(zone.id) is None and zone.show()["serial"] == serial
@@ -135,7 +138,7 @@ def test_guests_use_no_failed_or_evicted_name_server(world, zone, monkeypatch):
     zone.change()
     wait_for(3, 1, 2)
     monkeypatch.setattr(server(world, "lab1"), "serve", lambda *_: {NAME: "another program has the port"})
-    world.machines["lab1"].dns_zones.refresh_soon()
+    world.machines["lab1"].feature(DnsZones).refresh_soon()
     wait_for(3, 2)
     monkeypatch.setattr(world.machines[CONTROLLER].liveness, "evicted", lambda: {"lab2": ("stolen", 0)})
     zone.change()

@@ -2,6 +2,7 @@
 
 from nova0.controller.db.store import Topic
 from nova0.controller.network import lan_names
+from nova0.host.lan_names.feature import Announcer
 from tests.operations.test_dns_records import lab as lab
 from tests.operations.world import CONTROLLER, HOSTS
 from tests.waiting import wait_until
@@ -21,14 +22,14 @@ def wait_for(lab, server, name):
 
 
 def announced(world):
-    return {one.label for host in HOSTS for one in world.machines[host].lan_names.names()}
+    return {one.label for host in HOSTS for one in world.machines[host].feature(Announcer).names()}
 
 
 def test_names_are_unique_and_stable_until_a_rename(lab, world):
     first, second, *_, foreign = (exposed(lab, name) for name in ("web", "Web.example.org", "LAB2", "wpad", "网站"))
     wait_until(lambda: announced(world) == {"web", "web-2", "lab2-2", "wpad-2", f"server-{foreign[:8]}"})
-    announcer = world.machines["lab1"].lan_names
-    assert not announcer._responders and announcer.names()[0].addresses[0] in announcer._plan.guest_addresses
+    announcer = world.machines["lab1"].feature(Announcer)
+    assert not announcer._responders and announcer.names()[0].addresses[0] in announcer._plan.value.guest_addresses
     lab.ok("DELETE", f"/nova0/v1/servers/{first}/lan")
     wait_until(lambda: "web" not in announced(world))
     world.kill(CONTROLLER)
@@ -46,9 +47,9 @@ def test_only_a_chosen_host_reports_conflicts_and_their_number_is_limited(lab, w
     server, chosen = exposed(lab, "web"), world.machines["lab1"]
     for name in ("web", "web-2"):
         wait_for(lab, server, name)
-        world.machines["lab2"].conductor().lan_names((), chosen.lan_names.names())
+        world.machines["lab2"].conductor().lan_names((), chosen.feature(Announcer).names())
         wait_for(lab, server, name)
-        chosen.conductor().lan_names((), chosen.lan_names.names())
+        chosen.conductor().lan_names((), chosen.feature(Announcer).names())
     wait_until(lambda: not announced(world))
     wait_for(lab, server, None)
 

@@ -70,15 +70,14 @@ def test_no_modules_import_each_other_in_a_circle():
 
 
 def test_no_api_module_opens_a_write_transaction_or_forges_a_request():
-    api = REPO / "nova0/controller/api"
+    controller = REPO / "nova0/controller"
+    files = [*controller.glob("api/**/*.py"), *controller.glob("*/api/**/*.py")]
     forbidden = re.compile(
         r"store\.write\b|\btransactional\b|(?<![\w.])(?<!class )Request\("
         r"|(?<![\w.])(?:dataclasses\.)?replace\(\s*request,"
     )
-    found = [
-        (str(path.relative_to(api)), use) for path in api.rglob("*.py") for use in forbidden.findall(path.read_text())
-    ]
-    assert found == [("service.py", "Request(")]  # The dispatcher builds the only request.
+    found = [(str(path.relative_to(controller)), use) for path in files for use in forbidden.findall(path.read_text())]
+    assert found == [("api/service.py", "Request(")]  # The dispatcher builds the only request.
 
 
 @pytest.mark.parametrize("package", foreign_writes.OWN_TABLES)

@@ -27,7 +27,7 @@ MADE = {
     "nova0/cli/checks/patroni.py": 1,  # This contains the name of a program from a fixed table.
     "nova0/controller/data_files/references.py": 1,  # This is the constant pattern of a data directory.
     "nova0/controller/api/service.py": 2,  # These are the constants `empty_id` and `path_alias` of a declaration.
-    "nova0/host/network/balancers/policies.py": 1,  # This checks the syntax of a short L7 rule, and never matches it.
+    "nova0/host/balancers/policies.py": 1,  # This checks the syntax of a short L7 rule, and never matches it.
     "nova0/cli/servers/acting.py": 1,  # built from a fixed table of plain phrases
     "nova0/controller/compute/extra_specs.py": 2,  # of a fixed table
     "nova0/controller/compute/server_filters.py": 1,  # the user's, by RE2

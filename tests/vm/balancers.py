@@ -14,6 +14,7 @@ import msgspec
 from gevent.pool import Group
 from msgspec.structs import replace
 
+from nova0.host.balancers import inventory
 from nova0.objects.network.balancers import BalancerState, BalancerView, HealthMonitor, Listener, Member, MemberPool
 from nova0.objects.network.topology import Rule
 from tests.vm.hosts import Host
@@ -133,7 +134,7 @@ class Balanced:
         self.vip, self._backends = self.ports[0].ip, []
         vips, port_ids = self.ports[0].ipv4 + self.ports[0].ipv6, tuple(port.id for port in self.ports)
         self.view = BalancerView(id=str(uuid4()), revision=0, port_ids=port_ids, vips=vips, max_connections=1000)
-        self.balancer = cloud.network_drivers[self.host].balancer(self.view.id)
+        self.balancer = inventory.create(self.view.id, cloud.network_drivers[self.host].host_networks())
 
     @property
     def slot(self):
@@ -173,9 +174,9 @@ class Balanced:
         self.balancer.close()
         self.cloud.network_drivers[self.host].close()
         driver = self.cloud.network_drivers[self.host] = network_driver(self.host)
-        assert self.view.id in driver.balancer_ids()
+        assert self.view.id in inventory.running_ids(driver.host_networks())
         with self.host.inside():
-            self.balancer = driver.balancer(self.view.id)
+            self.balancer = inventory.create(self.view.id, driver.host_networks())
 
     def connect(self, port: int = 80, *, place=None, address: str = "", udp: bool = False, timeout_s: float = 20):
         link = socket_in(place or self.client, address or self.vip, socket.SOCK_DGRAM if udp else socket.SOCK_STREAM)
@@ -205,7 +206,9 @@ class Balanced:
         slot = self.slot
         with self.host.inside():
             self.balancer.remove()
-        assert slot is None or self.view.id not in self.cloud.network_drivers[self.host].balancer_ids()
+        assert slot is None or self.view.id not in inventory.running_ids(
+            self.cloud.network_drivers[self.host].host_networks()
+        )
         for network, port in zip(self.networks, self.ports, strict=True):
             assert port.tap not in self.host.run("ip", "link")
             del network.ports[port.id]

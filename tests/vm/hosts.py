@@ -11,7 +11,7 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from nova0.host.network.balancers import slots
+from nova0.host.features import slots
 from nova0.host.network.dnsmasq import Dhcp
 from nova0.host.virt.libvirt.driver import LibvirtDriver
 from nova0.host.virt.libvirt.own_daemon import OwnDaemon

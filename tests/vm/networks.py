@@ -17,6 +17,7 @@ import nova0.host.image.tiny as tiny
 from nova0.host.network import links
 from nova0.host.network.dnsmasq import Dhcp
 from nova0.host.network.linux import LinuxNetworkDriver
+from nova0.objects.network.dns import DnsPlan
 from nova0.objects.network.topology import (
     FixedIpv4,
     FixedIpv6,
@@ -121,8 +122,9 @@ class Network:
         return NetworkView(**values | {name: value for name, value in self.more.items() if name not in of_subnet})
 
 
-def network_driver(host: Host, **more: str) -> LinuxNetworkDriver:
+def network_driver(host: Host, dns_plan: DnsPlan | None = None, **more: str) -> LinuxNetworkDriver:
     made = LinuxNetworkDriver(host.name, CLUSTER, host.state_dir, host.address, **more)
+    made.set_dns_plan(dns_plan or DnsPlan())
     with host.inside():
         made.open()
     return made

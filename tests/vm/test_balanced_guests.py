@@ -5,7 +5,7 @@ from __future__ import annotations
 import gevent
 import pytest
 
-from nova0.host.network.balancers import slots
+from nova0.host.features import slots
 from tests.vm.balancer_cloud import BalancerCloud, fetch
 from tests.vm.test_three_hosts import Lab
 from tests.waiting import wait_until

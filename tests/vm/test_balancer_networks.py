@@ -10,6 +10,8 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from nova0.host.balancers import inventory
+from nova0.host.features import specs
 from nova0.objects.network.routers import FloatingAddress
 from nova0.objects.network.topology import METADATA, FixedIpv4
 from tests.vm.balancers import OPEN, Balanced, a_listener, a_monitor, a_pool
@@ -124,8 +126,11 @@ def test_destroying_the_host_removes_its_load_balancers(lab):
     pids, driver = [*lb.pids(), int(next(lb.slot.path.glob("*/dnsmasq.pid")).read_text())], lab.network_drivers[lb.host]
     lb.balancer.close()
     with lb.host.inside():
-        assert f"load balancer {lb.view.id}" in driver.sweep()
-    assert driver.balancer_ids() == [] and not any(Path(f"/proc/{pid}/exe").exists() for pid in pids)
+        assert f"load balancer {lb.view.id}" in specs.remove_all(lb.host.state_dir)
+        driver.sweep()
+    assert inventory.running_ids(driver.host_networks()) == [] and not any(
+        Path(f"/proc/{pid}/exe").exists() for pid in pids
+    )
 
 
 def test_guests_and_routers_on_other_hosts_learn_that_an_address_was_reused(lab):

@@ -13,7 +13,7 @@ import gevent
 import pytest
 from msgspec.structs import replace
 
-from nova0.host.network.balancers import confinement, data_path, haproxy
+from nova0.host.balancers import confinement, data_path, haproxy
 from nova0.host.network.dnsmasq import Dhcp
 from nova0.objects.network.balancers import L7Policy, L7Rule, Persistence
 from tests.vm.balancers import OPEN, Balanced, a_listener, a_monitor, a_pool, exchange, request

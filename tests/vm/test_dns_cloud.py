@@ -7,7 +7,7 @@ import socket
 import pytest
 
 from nova0.controller.dns.syntax import TYPES
-from nova0.host.network.dns.state import DnsState
+from nova0.host.dns.state import DnsState
 from tests.vm.dns_cloud import dig, dns_cloud
 from tests.waiting import wait_until
 

@@ -16,9 +16,9 @@ import dns.update
 import pytest
 from msgspec.structs import replace
 
+from nova0.host.dns import knot
+from nova0.host.dns.state import DnsState
 from nova0.host.network import host_dns
-from nova0.host.network.dns import knot
-from nova0.host.network.dns.state import DnsState
 from nova0.host.network.dnsmasq import Dhcp
 from nova0.objects.errors import NetworkError
 from nova0.objects.network.dns import DnsPlan, TsigKey, Zone, ZoneFile, ZoneVersion
@@ -71,8 +71,6 @@ def no_upstream(monkeypatch):
 def server(two_hosts):
     yield (made := Server(two_hosts[0]))
     made.state.remove_server()
-    for host in two_hosts:
-        DnsState(host.state_dir).save_plan(DnsPlan())
 
 
 def resolve(guest, *words):
@@ -190,7 +188,7 @@ def test_a_guest_without_an_uplink_keeps_its_port_names_and_follows_changes(clou
         assert resolve(guest, "a.lab.internal") == TWO
     driver.close()
     assert resolve(guest, "b.lab.internal") == TWO
-    cloud.network_drivers[host] = network_driver(host, guest_nat="none")
+    cloud.network_drivers[host] = network_driver(host, server.plan(), guest_nat="none")
     assert resolve(guest, "c.lab.internal") == TWO
 
 

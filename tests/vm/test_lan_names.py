@@ -11,7 +11,7 @@ import dns.message
 import pytest
 from gevent import socket
 
-from nova0.host.exposure.mdns import GROUP, PORT, Responder
+from nova0.host.lan_names.mdns import GROUP, PORT, Responder
 from nova0.objects.network.lan_names import LanName, LanPlan
 from tests.vm.hosts import Switch, run
 from tests.vm.test_everyday import lab as lab

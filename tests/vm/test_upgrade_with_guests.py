@@ -12,7 +12,10 @@ from pathlib import Path
 import pytest
 
 import nova0
+from nova0.host.features import slots
 from nova0.host.image import tiny
+from nova0.host.network.dnsmasq import Dhcp
+from nova0.host.virt.libvirt.own_daemon import OwnDaemon
 from tests import alert_receivers, oci
 from tests.upgrade.released_cloud import documented_commands, is_running
 from tests.upgrade.releases import PREVIEW, RELEASES, V0_3_0, Environment, Release
@@ -63,6 +66,18 @@ class ReleasedLab(MixedLab):
             listed = subprocess.run(["ip", "netns", "pids", host.namespace], capture_output=True, text=True, check=True)
             found[name] = {int(pid) for pid in listed.stdout.split() if _command(pid).startswith("qemu-system")}
         return found
+
+    def daemons(self) -> dict[int, str]:
+        """Return the names of the hosts' helper processes by PID."""
+        found = []
+        for host in self.hosts.values():
+            owned = [
+                *slots.owned_by(host.state_dir / "networks").values(),
+                *slots.owned_by(host.state_dir / "dns").values(),
+            ]
+            found += [pid for slot in owned for pid in (*slot.daemon.pids(), *Dhcp.below(slot.path).pids())]
+            found += [*Dhcp.below(host.state_dir).pids(), OwnDaemon(host.name, host.state_dir).pid()]
+        return {pid: _command(pid).strip() for pid in found}
 
     def boot_id(self, server: str) -> str:
         """Return the ID that a guest's kernel chose when it booted, as soon as the guest answers over SSH."""
@@ -152,7 +167,12 @@ def upgrade_with_guests(lab: ReleasedLab, release: Release, backup_dir: Path, we
     servers = lab.servers()
     assert {server["host"] for server in servers.values()} == {"lab1", "lab2"}
     boot_ids = {name: lab.boot_id(name) for name in servers}
-    qemu_pids = lab.qemu_pids()
+    if release is V0_3_0:
+        lab.do("balancer", "create", "front", "--port", 22, "first")
+        lab.do("dns", "create", "lab.example")
+        lab.do("dns", "set", "old.lab.example", "A", "192.0.2.1")
+        wait_until(lambda: "192.0.2.1" in lab.do("ssh", "second", "nslookup old.lab.example; true"))
+    qemu_pids, daemons = lab.qemu_pids(), lab.daemons()
     assert [len(pids) for pids in qemu_pids.values()] == [1, 1]
 
     for host, role in (("lab1", "controller"), ("lab2", "host")):
@@ -173,6 +193,14 @@ def upgrade_with_guests(lab: ReleasedLab, release: Release, backup_dir: Path, we
     assert set(lab.versions().values()) == {nova0.__version__}
     assert lab.qemu_pids() == qemu_pids
     assert {server["status"] for server in lab.servers().values()} == {"ACTIVE"}
+    if release is V0_3_0:
+        assert set(daemons.values()) == {"dnsmasq", "haproxy", "knotd", "libvirtd"} and lab.daemons() == daemons
+        lab.do("dns", "set", "new.lab.example", "A", "192.0.2.2")
+        lab.do("balancer", "add", "front", "second")
+        assert "192.0.2.2" in lab.do("ssh", "second", "nslookup new.lab.example; true")
+        lab.do("balancer", "delete", "front", "--yes")
+        lab.do("dns", "delete", "lab.example", "--yes")
+        wait_until(lambda: not {"haproxy", "knotd"} & set(lab.daemons().values()), "the adopted daemons have stopped")
     # An alert about the upgrade would arrive before the one about this plan.
     for line in ("quota image_count_total=0", "backup-plan add first"):
         lab.nova0("lab1", *line.split())

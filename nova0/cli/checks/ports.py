@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterable
 from typing import NamedTuple
 
@@ -55,8 +54,9 @@ def mesh_ports(look: Look) -> list[int]:
 
 
 def needed(look: Look) -> list[Range]:
-    """Return the ports for the mesh, mDNS, tunnels, volumes and DNS. The operator opens all other ports."""
+    """Return the ports for the mesh, mDNS, tunnels, volumes and host features. The operator opens all other ports."""
     from nova0.config import CONF
+    from nova0.host.features import specs
     from nova0.host.network.firewall.packets import VXLAN_PORT
     from nova0.host.network.wireguard import underlay  # noqa: F401  (these two declare the options that are read here)
     from nova0.host.volumes import serving  # noqa: F401
@@ -68,14 +68,5 @@ def needed(look: Look) -> list[Range]:
         Range("tcp", min(CONF.volume_ports), max(CONF.volume_ports)),
         Range("udp", tunnel, tunnel),
         Range("udp", MDNS_PORT, MDNS_PORT),
-        *(Range(protocol, port, port) for port in _dns_ports(look) for protocol in ("udp", "tcp")),
+        *(Range(protocol, port, port) for protocol, port in specs.ports(look.state_path)),
     ]
-
-
-def _dns_ports(look: Look) -> list[int]:
-    """Return Knot's ports, but only while it has zones: another name server may use them until then."""
-    from nova0.config import CONF
-    from nova0.host.network.dns.name_server import split
-    from nova0.host.network.dns.state import DnsState
-
-    return sorted({split(one)[1] for one in CONF.dns_listen}) if os.path.isdir(DnsState(look.state_path).zones) else []

@@ -11,6 +11,7 @@ from fnmatch import fnmatch
 from pathlib import Path
 
 from nova0.cli.failure import Failure
+from nova0.host.features import specs
 from nova0.objects import state_files
 from nova0.system import atomic_file
 
@@ -64,8 +65,8 @@ def remove(state_path: Path, keep: tuple[str, ...] = ()) -> list[str]:
     """Take away what is nova0's, but for names in `keep`; the folder too, when nothing is left and it is no mount point
     and no link. A link goes, never what it points to. Returns a line for each thing worth telling. Can be repeated when
     it was cut short. Raises OSError."""
-    folder = state_path.resolve()
-    ours = [path for path in sorted(folder.iterdir()) if _is_any(path.name, state_files.ALL) and path.name not in keep]
+    folder, globs = state_path.resolve(), (*state_files.ALL, *specs.files())
+    ours = [path for path in sorted(folder.iterdir()) if _is_any(path.name, globs) and path.name not in keep]
     for path in sorted(ours, key=lambda path: _is_any(path.name, state_files.ROLE)):
         if path.is_dir() and not path.is_symlink():
             shutil.rmtree(path)

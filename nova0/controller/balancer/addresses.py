@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from ipaddress import ip_address
 from itertools import combinations
 
+from nova0.controller.balancer import ports as balancer_ports
 from nova0.controller.balancer.kinds import MEMBER
 from nova0.controller.balancer.settings import MAX_SUBNETS, Values
 from nova0.controller.balancer.tables import BalancerRow
@@ -15,7 +16,7 @@ from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
 from nova0.controller.errors import BadRequest
 from nova0.controller.hosts import host_records
-from nova0.controller.network import addresses, allocation, balancer_ports, lan, server_firewall, sharing
+from nova0.controller.network import addresses, allocation, lan, server_firewall, sharing
 from nova0.controller.network.physical import segments
 from nova0.controller.network.routing.router_ports import Held, held_by
 from nova0.controller.network.service import ports

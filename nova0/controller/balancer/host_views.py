@@ -8,12 +8,12 @@ from pathlib import Path
 import msgspec
 
 from nova0.controller.balancer import addresses, certificates, profiles
+from nova0.controller.balancer import ports as balancer_ports
 from nova0.controller.balancer.kinds import LISTENER, MEMBER, MONITOR, POLICY, POOL, RULE
 from nova0.controller.balancer.settings import Values
 from nova0.controller.balancer.tables import BalancerRow
 from nova0.controller.balancer.tree import Part, Tree
 from nova0.controller.errors import ApiError
-from nova0.controller.network import balancer_ports
 from nova0.controller.secrets import tls
 from nova0.objects.errors import NetworkError
 from nova0.objects.network.balancers import BalancerView

@@ -7,16 +7,18 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 
+from nova0.controller.balancer import ports as balancer_ports
 from nova0.controller.balancer import profiles
 from nova0.controller.balancer.tables import BalancerRow
 from nova0.controller.balancer.tree import begin_revision
 from nova0.controller.caller import Caller
+from nova0.controller.conductor.service_agent import notify_hosts
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Topic, notify
 from nova0.controller.errors import Conflict, NotFound
 from nova0.controller.hosts import host_records, zones
-from nova0.controller.network import balancer_ports, bindings
+from nova0.controller.network import bindings
 from nova0.controller.scheduler import network_needs
 from nova0.objects.network.balancers import MAX_BALANCERS
 
@@ -34,7 +36,7 @@ def alive(caller: Caller) -> set[str]:
 def save_and_notify(row: BalancerRow) -> None:
     """Save the row, and notify its host after the commit."""
     row.save()
-    notify(Topic.BALANCERS, row.host)
+    notify_hosts("balancer", row.host)
     notify(Topic.LAN_NAMES)
 
 
@@ -43,7 +45,7 @@ def place(row: BalancerRow, hosts: set[str]) -> None:
     found = _candidates(row, hosts)
     if found[0] != row.host:
         if row.host:
-            notify(Topic.BALANCERS, row.host)
+            notify_hosts("balancer", row.host)
         begin_revision(row)
     row.host, row.stranded = found[0], ""
     row.standby = found[1] if found[1:] and _wants_standby(row) else ""

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import NamedTuple, TypeVar
 
 from nova0.controller.balancer import addresses, certificates, service
+from nova0.controller.balancer import ports as balancer_ports
 from nova0.controller.balancer.change import Change
 from nova0.controller.balancer.kinds import BALANCER, LISTENER, MEMBER, MONITOR, POOL
 from nova0.controller.balancer.settings import Values
@@ -15,7 +16,7 @@ from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import FixedAddressRow, PortRow
 from nova0.controller.errors import BadRequest, Conflict, NotFound
-from nova0.controller.network import balancer_ports, server_firewall, server_ports
+from nova0.controller.network import server_firewall, server_ports
 from nova0.controller.network.routing.candidates import Liveness
 from nova0.controller.network.routing.router_ports import Held, held_in_family
 from nova0.controller.network.service import lan

@@ -12,6 +12,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from nova0.controller.balancer import addresses, certificates, placement, profiles, quotas, settings, validation
+from nova0.controller.balancer import ports as balancer_ports
 from nova0.controller.balancer.change import Change, merged, objects, own_values
 from nova0.controller.balancer.consistency import endpoint
 from nova0.controller.balancer.kinds import BALANCER, LISTENER, MEMBER, POOL, Kind
@@ -19,10 +20,9 @@ from nova0.controller.balancer.settings import Values
 from nova0.controller.balancer.tables import BalancerRow
 from nova0.controller.balancer.tree import Node, Part, Tree, begin_revision, find
 from nova0.controller.caller import Caller
+from nova0.controller.conductor.service_agent import notify_hosts
 from nova0.controller.db.sql.connection import DATABASE
-from nova0.controller.db.store import Topic, notify
 from nova0.controller.errors import BadRequest, Conflict, Forbidden
-from nova0.controller.network import balancer_ports
 from nova0.controller.network.service import access
 
 T = TypeVar("T")
@@ -136,7 +136,7 @@ def delete(caller: Caller, kind: Kind, id: str, parent_id: str = "", *, cascade:
         certificates.delete(id)
         Part.delete().where(Part.balancer_id == id).execute()
         tree.row.delete_instance()
-        notify(Topic.BALANCERS, tree.row.host)
+        notify_hosts("balancer", tree.row.host)
 
     kind.authorize(caller, "DELETE", "/<id>").atomic(transaction)
 

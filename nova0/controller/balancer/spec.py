@@ -5,16 +5,23 @@ from nova0.controller.specs.model import (
     Catalog,
     Cells,
     Check,
+    Drained,
     Events,
     Every,
     Expiry,
     Mount,
     Owned,
+    PortOwner,
     Quota,
     ServiceSpec,
 )
 
+DEVICE_OWNER = "network:load_balancer"
 _WITHOUT_LBAAS = (r"^/(?!lbaas\b|octavia\b|$)", "/lbaas/")  # Octavia serves both forms.
+
+_UNSUPPORTED = {
+    "octavia/amphorae": "amphorae; its load balancers run on the hosts",
+}
 
 SPEC = ServiceSpec(
     name="balancer",
@@ -24,14 +31,15 @@ SPEC = ServiceSpec(
         Api(
             "load-balancer",
             (
-                Mount("/load-balancer/v2", ("api.balancer",), path_alias=_WITHOUT_LBAAS),
-                Mount("/load-balancer/v2.0", ("api.balancer",), path_alias=_WITHOUT_LBAAS),
-                Mount("/load-balancer", ("api.versions.balancer",), is_stateless=True),
+                Mount("/load-balancer/v2", ("balancer.api.v2",), path_alias=_WITHOUT_LBAAS),
+                Mount("/load-balancer/v2.0", ("balancer.api.v2",), path_alias=_WITHOUT_LBAAS),
+                Mount("/load-balancer", ("balancer.api.versions",), is_stateless=True),
             ),
-            error_body="api.error_bodies:balancer_shape",
+            error_body="balancer.api.error_body:shape",
             port=9876,
+            unsupported=_UNSUPPORTED,
             assumes_json=True,
-            cell_versions="api.versions.balancer:of_cell",
+            cell_versions="balancer.api.versions:of_cell",
         ),
     ),
     catalog=(Catalog("load-balancer", "octavia", "/load-balancer", is_fallback=True),),
@@ -44,15 +52,10 @@ SPEC = ServiceSpec(
     events=(Events("balancers"),),
     periodic=(Every(15, "balancer.expiry:follow"),),
     checks=(Check("balancers", "balancer.statuses:issues"),),
-    hooks={
-        "balancer_revisions": "balancer.host_views:revisions",
-        "balancer_view": "balancer.host_views:view",
-        "balancer_report": "balancer.reports:record",
-        "balancer_repairs": "balancer.placement:repairs",
-        "balancer_names": "balancer.placement:names_on",
-        "vip_names": "balancer.placement:vip_names",
-        "balancer_drain": "balancer.placement:drain",
-    },
+    hooks={"appliance_names": "balancer.placement:vip_names"},
+    agent="balancer.agent:BalancerAgent",
+    port_owners=(PortOwner(DEVICE_OWNER, "load balancer", is_appliance=True),),
+    drained=(Drained("load balancer", "balancer.placement:names_on", "balancer.placement:drain"),),
     cells=Cells.PER_SITE,
     owned=(Owned("load balancers", "balancer", "balancer.service:purge", quota="lb_loadbalancer", title="NULL"),),
     sealed=("balancer_certificate",),

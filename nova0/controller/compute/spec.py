@@ -15,6 +15,10 @@ from nova0.controller.specs.model import (
     ServiceSpec,
 )
 
+_UNSUPPORTED = {
+    "os-baremetal-nodes": "bare metal nodes",
+}
+
 SPEC = ServiceSpec(
     name="compute",
     layer=70,
@@ -44,6 +48,8 @@ SPEC = ServiceSpec(
             ),
             error_body="api.error_bodies:compute_shape",
             is_like_nova=True,
+            unsupported=_UNSUPPORTED,
+            removed_after={"os-baremetal-nodes": "2.35"},
             empty_id=".*/os-(simple-tenant-usage|volumes)|DELETE .*/(images|os-security-groups)",
         ),
     ),

@@ -90,8 +90,7 @@ class Topic(Enum):
     ROUTERS = "routers"  # what hosts build of one has changed; with its id
     EXPOSED = "exposed"  # the exposed ports that a host must know of have changed; with its name
     NETWORKS = "networks"  # The network with this ID has a new revision.
-    BALANCERS = "balancers"  # The load balancers of the host with this name have changed.
-    DNS = "dns"  # A zone or a TSIG key has changed.
+    SERVICES = "services"  # The agent of a service must notify hosts. The value is SERVICE:DETAIL.
     LAN_NAMES = "lan_names"  # A name or an address on the LAN may have changed.
     ADDONS = "addons"  # An add-on was enabled or disabled.
     BACKUPS = "backups"  # A plan for the whole cloud or one of its jobs has changed.

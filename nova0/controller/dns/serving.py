@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from nova0.controller.db.store import Topic, notify
+from nova0.controller.conductor.service_agent import notify_hosts
 from nova0.controller.dns.tables import ZoneRow
 from nova0.controller.errors import ApiError, Conflict
 from nova0.controller.hosts import host_records
@@ -13,7 +13,7 @@ REMEDY = "run `apt install knot` on a host that has the current nova0, and whose
 
 def changed(*, zone_list: bool = False) -> None:
     """Notify the name servers after this transaction. All hosts need to know if a zone was created or deleted."""
-    notify(Topic.DNS, "zones" if zone_list else "records")
+    notify_hosts("dns", "zones" if zone_list else "records")
 
 
 def servers() -> dict[str, list[str]]:

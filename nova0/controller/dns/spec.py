@@ -14,6 +14,18 @@ from nova0.controller.specs.model import (
     ServiceSpec,
 )
 
+_UNSUPPORTED = {
+    "blacklists": "blacklists; restrict the names of zones with TLDs",
+    "pools": "changing pools; all zones use one set of name servers",
+    "service_statuses": "service statuses; use `nova0 doctor`",
+    "zones/*/tasks/abandon": "abandoning a zone",
+    "zones/*/tasks/pool_move": "several pools",
+    "zones/*/tasks/transfer_requests": "moving a zone to another project; export and import it",
+    "zones/*/tasks/xfr": "secondary zones",
+    "zones/tasks/transfer_accepts": "moving a zone to another project; export and import it",
+    "zones/tasks/transfer_requests": "moving a zone to another project; export and import it",
+}
+
 SPEC = ServiceSpec(
     name="dns",
     layer=55,
@@ -22,11 +34,12 @@ SPEC = ServiceSpec(
         Api(
             "dns",
             (
-                Mount("/dns/v2", ("api.dns",), "api.dns.service:DnsService"),
-                Mount("/dns", ("api.versions.dns",), is_stateless=True),
+                Mount("/dns/v2", ("dns.api.v2",), "dns.api.v2.service:DnsService"),
+                Mount("/dns", ("dns.api.versions",), is_stateless=True),
             ),
-            error_body="api.error_bodies:dns_shape",
+            error_body="dns.api.error_body:shape",
             port=9001,
+            unsupported=_UNSUPPORTED,
         ),
     ),
     catalog=(Catalog("dns", "designate", "/dns", is_fallback=True),),
@@ -46,13 +59,10 @@ SPEC = ServiceSpec(
     checks=(Check("dns", "dns.reports:issues"),),
     hooks={
         "sync_dns_records": "dns.automatic:sync",
-        "dns_plan": "dns.host_views:plan",
-        "dns_zone_file": "dns.host_views:zone_file",
-        "dns_report": "dns.reports:record",
-        "dns_status_updates": "dns.reports:status_updates",
         "release_project": "dns.shares:release_project",
         "carry_over_revocations": "dns.revocations:carry_over",
     },
+    agent="dns.agent:DnsAgent",
     grants="dns_share dns_tsig_key",
     plain="dns_recordset dns_task dns_tld dns_zone",
     without_login={"DNS zones": Expiry.REMAINS},

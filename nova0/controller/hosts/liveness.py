@@ -13,6 +13,8 @@ _ALIVE = (Status.UP, Status.SUSPECT)
 GONE = (Status.DOWN, Status.LEFT, Status.INCOMPATIBLE)
 _BEST_FIRST = (*_ALIVE, Status.UNKNOWN, Status.INCOMPATIBLE, Status.DOWN, Status.LEFT)
 
+TAKEOVER_GRACE_S = 10.0  # Hosts need this long to find a new leader.
+
 
 class HostLiveness:
     """Answers `services.Hosts` from the members of the mesh that carry the compute topic."""

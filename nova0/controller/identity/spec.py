@@ -2,6 +2,19 @@
 
 from nova0.controller.specs.model import Api, Catalog, Cells, Dependent, Events, Mount, ServiceSpec
 
+_UNSUPPORTED = {
+    "OS-ENDPOINT-POLICY": "endpoint policies",
+    "OS-EP-FILTER": "endpoint groups",
+    "OS-FEDERATION/saml2": "SAML",
+    "OS-FEDERATION/service_providers": "SAML service providers",
+    "OS-OAUTH1": "OAuth",
+    "OS-OAUTH2": "OAuth",
+    "auth/OS-FEDERATION": "SAML or the WebSSO redirect of Horizon",
+    "domains/*/config": "domain-specific configuration; connect a directory with `nova0 ldap add`",
+    "domains/config": "domain-specific configuration; connect a directory with `nova0 ldap add`",
+    "policies": "the policies API",
+}
+
 SPEC = ServiceSpec(
     name="identity",
     layer=10,
@@ -19,6 +32,7 @@ SPEC = ServiceSpec(
                 Mount("/identity", ("api.versions.identity",), is_stateless=True),
             ),
             port=5000,
+            unsupported=_UNSUPPORTED,
         ),
     ),
     catalog=(Catalog("identity", "keystone", "/identity"),),

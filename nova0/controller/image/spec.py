@@ -15,6 +15,10 @@ from nova0.controller.specs.model import (
 )
 from nova0.objects import state_files
 
+_UNSUPPORTED = {
+    "cache": "image cache management",
+}
+
 SPEC = ServiceSpec(
     name="image",
     layer=40,
@@ -24,6 +28,8 @@ SPEC = ServiceSpec(
             (Mount("/image/v2", ("api.image",)), Mount("/image", ("api.versions.image",))),
             error_body="api.error_bodies:identity_shape",  # The stock client looks for `message` one level down.
             port=9292,
+            unsupported=_UNSUPPORTED,
+            unsupported_status=404,
             empty_id="[A-Z]+ /.+",
         ),
     ),

@@ -38,7 +38,7 @@ SERVICE_VERSION = 10  # Hosts announce names from this version on.
 MAX_RESPONDERS, MAX_CONFLICTS, MAX_BASE = 3, 15, 57
 PAUSE_S, AUDIT_S = 0.25, 30.0
 RESERVED = ("localhost", "wpad", "isatap")  # Clients look up the last two to find their proxy and their router.
-VIP_NAMES: Hook[[], dict[str, str]] = Hook("vip_names")  # It returns each load balancer's name by the ID of its port.
+APPLIANCE_NAMES: Hook[[], dict[str, str]] = Hook("appliance_names")  # It returns each name by the ID of its port.
 _EXPOSED = """
     SELECT p.id, device_id, address, i.name FROM (
         SELECT port_id, address FROM floating_ip WHERE network_id = ? UNION ALL
@@ -98,10 +98,10 @@ def _exposed() -> dict[str, tuple[str, list[str]]]:
     """Return the preferred label and the addresses of each device on the LAN."""
     if not CONF.lan_names or not (found := lan.find(EVERYBODY)):
         return {}
-    balancers = next(iter(VIP_NAMES.each()), {})
+    appliances = {port_id: name for names in APPLIANCE_NAMES.each() for port_id, name in names.items()}
     devices: dict[str, tuple[str, list[str]]] = {}
     for port_id, device_id, address, server_name in _ports_on(found):
-        if (name := balancers.get(port_id, server_name)) is not None:
+        if (name := appliances.get(port_id, server_name)) is not None:
             base = host_label(name[:MAX_BASE]) or f"{'server' if server_name else 'lb'}-{device_id[:8]}"
             devices.setdefault(device_id, (base, []))[1].append(address)
     return {id: (base, own[:MAX_ADDRESSES]) for id, (base, own) in islice(devices.items(), MAX_NAMES)}

@@ -15,12 +15,11 @@ from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import once_per_snapshot
 from nova0.controller.hosts import fitting, host_records
-from nova0.controller.network import addresses, allocation, fixed_ips, gateway_ports, restrictions
+from nova0.controller.network import addresses, allocation, fixed_ips, gateway_ports, port_owners, restrictions
 from nova0.controller.network.extensions import dns, ipv6, qos
 from nova0.controller.network.groups import Compiler, remote_of
 from nova0.controller.network.physical import segments
 from nova0.controller.network.routing import reachability
-from nova0.controller.network.routing.router_ports import BALANCER
 from nova0.controller.network.routing.views import of_network as routing_of
 from nova0.objects import fields
 from nova0.objects.fields import guest_name
@@ -289,8 +288,8 @@ class _Ports:
         )
 
     def _rules(self, row: _Row, groups: list[str]) -> tuple[Rule, ...]:
-        """Return a port's rules. A load balancer filters its own traffic, so it needs no security group."""
-        return _ALLOW_ALL if row.owner == BALANCER and not groups else self._compiler.rules(groups)
+        """Return a port's rules. An appliance filters its own traffic, so it needs no security group."""
+        return _ALLOW_ALL if row.owner in port_owners.appliances() and not groups else self._compiler.rules(groups)
 
     def _build(self, row: _Row, network: NetworkRow, subnets: list[SubnetRow]) -> Port:
         groups = self._groups.get(row.id)

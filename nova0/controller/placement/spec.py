@@ -17,7 +17,7 @@ SPEC = ServiceSpec(
                     is_stateless=True,
                 ),
             ),
-            error_body="api.error_bodies:placement_shape",
+            error_body="api.placement.error_body:shape",
             port=8778,
         ),
     ),

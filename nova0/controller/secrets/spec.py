@@ -4,6 +4,13 @@ from nova0.controller.specs.model import Api, Catalog, Cells, Every, Mount, Owne
 
 _URL_AS_ID = (r"^/(secrets|containers)/https?:/.*?/v1/\1/", r"/\1/")  # openstacksdk sends the reference as the ID.
 _DISPATCHER = "api.secrets.service:SecretsService"
+_UNSUPPORTED = {
+    "cas": "certificate authorities in the key manager",
+    "orders": "orders; generate the key yourself and store it as a secret",
+    "secret-stores": "multiple secret stores",
+    "transport_keys": "transport keys",
+}
+
 SPEC = ServiceSpec(
     name="secrets",
     layer=65,
@@ -17,8 +24,9 @@ SPEC = ServiceSpec(
                 ),
                 Mount("/key-manager", ("api.versions.secrets:EVERY",), _DISPATCHER, is_stateless=True),
             ),
-            error_body="api.error_bodies:secrets_shape",
+            error_body="api.secrets.error_body:shape",
             port=9311,
+            unsupported=_UNSUPPORTED,
             cell_versions="api.versions.secrets:of_cell",
             link_keys=("secret_ref", "container_ref", "acl_ref", "metadata_ref"),
         ),

@@ -42,6 +42,11 @@ class Api(NamedTuple):
     empty_id: str = ""  # If "METHOD PATH" matches this pattern, a trailing slash stands for an empty ID.
     cell_versions: Reference = ""  # For Cells.PER_SITE, this function answers the version discovery of a cell.
     link_keys: tuple[str, ...] = ()  # In a cell's responses, these keys have URLs that must point to the parent.
+    # If no route fits, a path that begins with one of these keys is refused by naming the missing feature. `*` stands
+    # for one part of the path. Advice may follow the name after a semicolon.
+    unsupported: Mapping[str, str] = {}
+    unsupported_status: int = 501  # The clients of an API with optional extensions expect 404 instead.
+    removed_after: Mapping[str, str] = {}  # OpenStack itself has removed these unsupported paths after a microversion.
 
 
 class AwsApi(NamedTuple):
@@ -155,6 +160,24 @@ class Events(NamedTuple):
     follows_project: bool = False  # An administrator who listens to one project sees only that project's changes.
 
 
+class PortOwner(NamedTuple):
+    """A `device_owner` of ports whose device and addresses users cannot change."""
+
+    name: str
+    noun: str
+    # Only the service deletes and readdresses such a port. It needs no security group, because the device filters its
+    # own traffic, and a floating IP leads to its first address.
+    is_appliance: bool = False
+
+
+class Drained(NamedTuple):
+    """A kind of resource that a drain moves after the servers and volumes. Both functions run in a transaction."""
+
+    noun: str
+    names: Reference  # It gets a host, and returns the names of the host's resources by ID.
+    move: Reference  # It gets an ID, that host and the live hosts, and returns the new host once the move is complete.
+
+
 @dataclass(frozen=True, kw_only=True)
 class ServiceSpec:
     """Everything that shared code knows about a service."""
@@ -187,6 +210,9 @@ class ServiceSpec:
     checks: tuple[Check, ...] = ()
     events: tuple[Events, ...] = ()
     hooks: Mapping[str, Reference] = field(default_factory=dict)  # These implement the hooks of lower layers.
+    agent: Reference = ""  # This subclass of `conductor.service_agent.ServiceAgent` answers and notifies the hosts.
+    port_owners: tuple[PortOwner, ...] = ()
+    drained: tuple[Drained, ...] = ()
     cells: Cells = Cells.PARENT_ONLY
     parent_paths: tuple[str, ...] = ()  # A parent may forward its users' requests for anything below these paths.
     reset_status: Reference = ""  # A new leader calls this function of an enabled add-on before it serves the API.

@@ -16,6 +16,20 @@ from nova0.controller.specs.model import (
 )
 from nova0.objects import state_files
 
+_UNSUPPORTED = {
+    "cgsnapshots": "volume groups",
+    "clusters": "volume service clusters",
+    "consistencygroups": "volume groups",
+    "group_snapshots": "volume groups",
+    "group_types": "volume groups",
+    "groups": "volume groups",
+    "manageable_snapshots": "managing existing backend snapshots",
+    "manageable_volumes": "listing manageable volumes",
+    "os-snapshot-manage": "managing existing backend snapshots",
+    "os-volume-manage": "listing manageable volumes",
+    "workers": "volume service clusters",
+}
+
 SPEC = ServiceSpec(
     name="volume",
     layer=60,
@@ -36,6 +50,7 @@ SPEC = ServiceSpec(
             ),
             error_body="api.error_bodies:compute_shape",
             port=8776,
+            unsupported=_UNSUPPORTED,
             aliases=("volumev3", "block-storage"),
             is_like_nova=True,
             empty_id="(?!POST)[A-Z]+ /volumes",

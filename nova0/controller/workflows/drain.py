@@ -1,4 +1,4 @@
-"""Moves the servers, volumes and load balancers off a disabled host, one at a time."""
+"""Moves the servers, volumes and other declared resources off a disabled host, one at a time."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import uuid
 from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import replace
+from functools import partial
 
 import msgspec
 
@@ -18,9 +19,10 @@ from nova0.controller.conductor.workflow import Progress, Result, Workflow
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, MigrationRow
 from nova0.controller.db.operation_tables import UNDER_WAY, OperationRow
 from nova0.controller.errors import ApiError, NotFound
-from nova0.controller.hosts import balancers
+from nova0.controller.hooks import is_used
 from nova0.controller.servers import instances
 from nova0.controller.servers.preconditions import Outdated
+from nova0.controller.specs import registry
 from nova0.controller.volume import attachments, work
 from nova0.controller.volume.scheduler import takeover
 from nova0.controller.volume.service import volume_actions
@@ -29,7 +31,7 @@ from nova0.objects.share import on_hosts
 from nova0.objects.states import VmState
 
 BUSY_TIMEOUT_S = 3600.0  # The limit on waiting for a task that someone else started on a server.
-BALANCER_TIMEOUT_S = 120.0
+MOVE_TIMEOUT_S = 120.0  # This applies to the resources that services declare.
 _REMEDIES = {  # Only the server's user can decide how to leave these states.
     VmState.RESIZED: "VERIFY_RESIZE: run `nova0 resize --confirm` or `--revert`",
     VmState.RESCUED: "RESCUE: run `nova0 unrescue`",
@@ -96,13 +98,15 @@ class Drain(Workflow[DrainState]):
             VolumeRow.where("host = ? ORDER BY created_at DESC", host), key=lambda one: one.is_migration_target
         )
         found += [Result(kind="volume", id=one.id, name=one.name or one.id) for one in volumes]
-        for names in balancers.NAMES.each(host):
-            found += [Result(kind="load balancer", id=id, name=name) for id, name in names.items()]
+        for kind in (kind for spec in registry.specs() if spec.drained and is_used(spec) for kind in spec.drained):
+            found += [
+                Result(kind=kind.noun, id=id, name=name) for id, name in registry.resolve(kind.names)(host).items()
+            ]
         return [one for one in found if one.id not in tried]
 
     def _move_current(self, current: Result) -> Iterator[bool]:
         advance = {"server": self._advance_server, "volume": self._advance_volume}.get(
-            current.kind, self._advance_balancer
+            current.kind, partial(self._advance_declared, current.kind)
         )
         try:
             while (outcome := advance(current.id)) is None:
@@ -194,12 +198,12 @@ class Drain(Workflow[DrainState]):
         servers = (InstanceRow.one("uuid", one.server_id) for one in attachments.of_volume(volume_id) if one.server_id)
         return [one.name for one in servers if one and one.host == self.state.label and one.deleted_at is None]
 
-    def _advance_balancer(self, id: str) -> Outcome:
-        alive = self.context.liveness.alive()
-        if host := self.context.store.write(lambda: balancers.DRAIN.one(id, self.state.label, alive)):
+    def _advance_declared(self, noun: str, id: str) -> Outcome:
+        [move] = (registry.resolve(one.move) for spec in registry.specs() for one in spec.drained if one.noun == noun)
+        if host := self.context.store.write(partial(move, id, self.state.label, self.context.liveness.alive())):
             return "moved", host
-        if self.state.waited_s > BALANCER_TIMEOUT_S:
-            raise Failed("its new host has not started the load balancer: see `nova0 doctor`")
+        if self.state.waited_s > MOVE_TIMEOUT_S:
+            raise Failed(f"its new host has not started the {noun}: see `nova0 doctor`")
         return None
 
     def _hand_over(self, place: takeover.Place) -> None:

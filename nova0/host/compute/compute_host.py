@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from functools import cache, partial
 from importlib.metadata import entry_points
 from pathlib import Path
+from typing import Any, TypeVar
 
 from oslo_config import cfg
 
@@ -23,10 +24,8 @@ from nova0.host.compute.self_fence import SelfFencing
 from nova0.host.compute.upkeep import Upkeep
 from nova0.host.consoles.sessions import Sessions
 from nova0.host.disk import ownership
-from nova0.host.exposure.exposure import Exposure
-from nova0.host.exposure.lan_names import Announcer
-from nova0.host.guests.balancers import Balancers
-from nova0.host.guests.dns_zones import DnsZones
+from nova0.host.features import specs
+from nova0.host.features.feature import Feature, HostContext
 from nova0.host.guests.guests import Guests
 from nova0.host.guests.local_volumes import monitor_of
 from nova0.host.guests.networks import Networks, fetch_routers, fetch_views
@@ -62,6 +61,7 @@ from nova0.rpcapi.conductor import ConductorAPI
 from nova0.rpcapi.images import ImagesAPI
 
 LOG = logging.getLogger(__name__)
+F = TypeVar("F", bound=Feature)
 AGENTS = ("compute", "network", "volume")  # entry points of the group nova0.agents this machine answers with
 
 declare(
@@ -142,20 +142,18 @@ class ComputeHost:
         instant.recover(self.driver)
         self._open_volumes()
         network_driver = self._network_driver()
-        metadata = None if isinstance(network_driver, NoopNetworkDriver) else self._metadata_server()
+        metadata = None if network_driver.is_simulated else self._metadata_server()
         self.networks = Networks(
             self.host,
             network_driver,
             fetch=lambda: fetch_views(self.conductor()),
-            in_use=lambda: self.guests.networks_in_use() | self.balancers.network_ids(),
+            in_use=lambda: self.guests.networks_in_use().union(*(one.network_ids() for one in self.features)),
             metadata=metadata,
             fetch_routers=lambda: fetch_routers(self.conductor()),
             conductor=self.conductor,
             store_mismatch=self.bus.store_mismatch,
             tasks=self.bus.tasks,
         )
-        self.balancers = Balancers(self.networks, self.conductor, self.bus.tasks)
-        self.dns_zones = DnsZones(self.networks, self.conductor, s.address, self.bus.tasks)
         self.guests = Guests(
             host=self.host,
             state_dir=s.state_dir,
@@ -168,6 +166,8 @@ class ComputeHost:
             builds_at_once=CONF.max_concurrent_builds,
             store_mismatch=self.bus.store_mismatch,
         )
+        context = HostContext(bus=self.bus, guests=self.guests, state_dir=s.state_dir, address=s.address)
+        self.features: list[Feature] = [specs.resolve(spec.feature)(spec, context) for spec in specs.specs()]
         self.guests.unassigned.open()
         self.captures = Captures(self.host, self.guests.transfers, self.driver.owner())
         self.captures.open()
@@ -177,10 +177,6 @@ class ComputeHost:
             raise DriverError(f"{self.host}: shared_storage_path: {error}: root must be able to write there") from error
         self.guests.lease.open()
         self.self_fence = SelfFencing(self.guests, self.bus, lambda: self.adoption.adopt_soon())
-        self.exposure = Exposure(self.bus, self.guests, s.state_dir, s.address)
-        self.lan_names = Announcer(
-            s.state_dir, self.conductor, is_simulated=isinstance(network_driver, NoopNetworkDriver)
-        )
         self.consoles = Sessions(self.bus, self.driver, s.state_dir)
         self.resources = Resources(
             self.driver,
@@ -194,8 +190,7 @@ class ComputeHost:
             ipv6_addresses=network_driver.ipv6_addresses,
             underlay=lambda: network_driver.underlay.end if network_driver.underlay else None,
             carries=network_driver.carries,
-            runs_balancers=network_driver.runs_balancers,
-            dns_addresses=self.dns_zones.addresses,
+            feature_state=self._feature_state,
             pools=self.volumes.pools,
             templates_mb=lambda: instant.disk_usage_mb(self.driver),
             shared=self.guests.shared,
@@ -203,10 +198,10 @@ class ComputeHost:
             need_fencing=self.self_fence.need_fencing,
         )
         self.driver.on_capacity = lambda: self.tell(self.resources.report)
-        self.upkeep = Upkeep(self.guests, lambda: self.tell(self.resources.report), self.bus.tasks)
+        self.upkeep = Upkeep(self.guests, lambda: self.tell(self.resources.report), self.bus.tasks, self._feature_state)
         self.networks.open()
-        self.balancers.open()
-        self.dns_zones.refresh_soon()
+        for feature in self.features:
+            feature.open()
         blocked = network_driver.check_firewall()
         self.power = PowerWatch(self.guests, self.bus.tasks)
         self.power.open()
@@ -214,8 +209,6 @@ class ComputeHost:
         self.adoption.open()
         self.upkeep.open()
         self.self_fence.open()
-        self.exposure.open()
-        self.lan_names.open()
         self.bus.on_member(self._member_changed)
         self.adoption.adopt_soon()
         # The firewall is not added to self.notes, which stay in the host's reports after it has been fixed.
@@ -235,8 +228,8 @@ class ComputeHost:
         """End what only serves this process; guests, networks and records stay."""
         self.captures.close()
         self.consoles.close()
-        self.exposure.close()
-        self.lan_names.close()
+        for feature in self.features:
+            feature.close()
         self.self_fence.close()
         self.upkeep.close()
         self.adoption.close()
@@ -245,10 +238,11 @@ class ComputeHost:
         self.connectors.close()
         self.volumes.close()
         self.volumes.machine.direct_disks.close()
-        self.balancers.close()
-        self.dns_zones.close()
         self.networks.close()
         self.driver.close()
+
+    def feature(self, kind: type[F]) -> F:
+        return next(one for one in self.features if isinstance(one, kind))
 
     def conductor(self) -> ConductorAPI:
         return self.bus.stub(ConductorAPI)
@@ -311,8 +305,13 @@ class ComputeHost:
         return not takes_none or any((self.settings.state_dir / "volume-records").glob("*"))
 
     def _troubles(self) -> list[Trouble]:
-        parts = (self.upkeep, self.self_fence, self.lan_names, self.exposure, self.volumes)
-        return [trouble for part in parts for trouble in part.troubles()]
+        parts = (self.upkeep, self.self_fence, self.volumes)
+        return [trouble for part in parts for trouble in part.troubles()] + [
+            trouble for feature in self.features for trouble in feature.troubles()
+        ]
+
+    def _feature_state(self) -> dict[str, Any]:
+        return {name: value for one in self.features for name, value in one.host_state().items()}
 
     def _network_driver(self) -> NetworkDriver:
         s = self.settings
@@ -353,10 +352,8 @@ class ComputeHost:
         self.networks.shield(self._members)
         if Role.CONTROLLER in member.roles and member.status is Status.UP and old is not Status.UP:
             self.adoption.adopt_soon()
-            self.balancers.refresh_soon(report_all=True)
-            self.dns_zones.refresh_soon()
-            self.exposure.known.refresh_soon()
-            self.lan_names.refresh_soon()
+            for feature in self.features:
+                feature.controller_returned()
 
 
 @cache

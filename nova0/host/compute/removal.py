@@ -17,6 +17,7 @@ from oslo_config import cfg
 
 from nova0.config import CONF
 from nova0.host.disk.shared_storage import ID_FILE, SharedStorage
+from nova0.host.features import specs
 from nova0.host.guests import lease
 from nova0.host.virt.clones import templates_directory
 from nova0.host.virt.driver import Driver
@@ -53,13 +54,14 @@ class Removal:
         if (templates := templates_directory(self.state_dir)).exists():
             shutil.rmtree(templates, ignore_errors=True)
             removed.append("the templates of instant servers")
+        if self.network_driver == "linux" and os.geteuid() != 0:
+            raise NetworkError(
+                f"{self.host}: removing network devices, firewall rules and DHCP servers requires root: use sudo"
+            )
+        removed += specs.remove_all(self.state_dir)
         if self.network_driver == "linux":
             from nova0.host.network.linux import LinuxNetworkDriver
 
-            if os.geteuid() != 0:
-                raise NetworkError(
-                    f"{self.host}: removing network devices, firewall rules and DHCP servers requires root: use sudo"
-                )
             network_driver = LinuxNetworkDriver(self.host, self.cluster_id, self.state_dir)
             removed += network_driver.sweep()
         return removed + self._shared_disks() + self._cached_images()

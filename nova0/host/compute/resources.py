@@ -6,6 +6,7 @@ import logging
 import secrets
 from collections.abc import Callable
 from contextlib import suppress
+from typing import Any
 
 import msgspec
 from oslo_config import cfg
@@ -107,12 +108,11 @@ class Resources:
         pools: Callable[[], tuple[Pool, ...]] = tuple,
         ipv6_addresses: Callable[[], list[str]] = list,
         templates_mb: Callable[[], int] = int,
-        runs_balancers: Callable[[], bool] = bool,
         ipv4_addresses: Callable[[], list[str]] = list,
-        dns_addresses: Callable[[], tuple[str, ...]] = tuple,
+        feature_state: Callable[[], dict[str, Any]] = dict,
     ) -> None:
-        self._ipv4_addresses, self._dns_addresses = ipv4_addresses, dns_addresses
-        self._ipv6_addresses, self._templates_mb, self._runs_balancers = ipv6_addresses, templates_mb, runs_balancers
+        self._ipv4_addresses, self._feature_state = ipv4_addresses, feature_state
+        self._ipv6_addresses, self._templates_mb = ipv6_addresses, templates_mb
         self._ranges, self._underlay, self._carries, self._pools = ranges, underlay, carries, pools
         self._driver, self._conductor, self._guest_nat = driver, conductor, guest_nat
         self._address, self._tunnel_address, self._notes = address, tunnel_address, notes or []
@@ -152,8 +152,6 @@ class Resources:
             auto_evacuate=CONF.auto_evacuate,
             need_fencing=self._need_fencing(),
             permits_post_copy=CONF.libvirt.live_migration_permit_post_copy,
-            dns_addresses=self._dns_addresses(),
-            runs_balancers=self._runs_balancers(),
             address=measured.address or self._address,
             tunnel_address=measured.tunnel_address or self._tunnel_address,
             ranges=measured.ranges or self._ranges()[:MOST],
@@ -172,6 +170,7 @@ class Resources:
             metrics={**self._load.metrics(), **measured.metrics},
             notes=list(dict.fromkeys(one_line(note) for note in (*self._notes, *measured.notes, *lacks)))[:MOST_NOTES],
             troubles=self._troubles()[:MOST_TROUBLES],
+            **self._feature_state(),
         )
 
     def report(self) -> None:

@@ -30,7 +30,10 @@ LOOK_S = 3.0  # between looks, which ask the kernel for changes and whether file
 class Upkeep:
     """`report` sends the controller this host's state, troubles included."""
 
-    def __init__(self, guests: Guests, report: Callable[[], None], tasks: Tasks) -> None:
+    def __init__(
+        self, guests: Guests, report: Callable[[], None], tasks: Tasks, feature_state: Callable[[], object]
+    ) -> None:
+        self._feature_state = feature_state
         self._guests, self._report, self._tasks = guests, report, tasks
         self._broken: dict[str, list[str]] = {}  # uuid -> what its guest lacks
         self._addresses = Addresses(guests)
@@ -158,10 +161,9 @@ class Upkeep:
         LOG.warning("%s: server %s: restarted %d volume connectors that had exited", guests.host, uuid, len(missing))
         return []
 
-    def _urgent(self) -> tuple[list[Trouble], bool, bool]:
+    def _urgent(self) -> tuple[list[Trouble], object]:
         """Return the parts of the host's state whose changes are reported immediately."""
-        driver = self._guests.networks.driver
-        return self.troubles(), driver.runs_balancers(), driver.runs_name_server()
+        return self.troubles(), self._feature_state()
 
     def _keep(self) -> None:
         reported, failed = self._urgent(), ""

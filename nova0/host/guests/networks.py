@@ -16,6 +16,7 @@ from gevent.event import Event
 from gevent.lock import RLock
 from msgspec.structs import replace
 
+from nova0.host.features.reconciler import Reconciler
 from nova0.host.metadata.server import MetadataServer
 from nova0.host.network.network_driver import NetworkDriver
 from nova0.mesh.errors import MeshError
@@ -28,7 +29,7 @@ from nova0.system import atomic_file
 from nova0.system.tasks import Tasks
 
 LOG = logging.getLogger(__name__)
-RETRY_S = (1.0, 30.0)  # first and longest pause between attempts that fail
+RETRY_S = 1.0
 TOGETHER_S = 0.2  # changes of members that come so close become one
 _LAST_REFRESH = "last refresh"
 ELECT_S = 0.1
@@ -108,11 +109,10 @@ class Networks:
         self._lock = RLock()  # the driver sees one request at a time
         # The ports that were plugged since each running refresh began, and since the last finished one did, by ID.
         self._plugged_since: dict[object, dict[str, Port]] = {_LAST_REFRESH: {}}
-        self._asked, self._views_wanted = Event(), False
+        self._reconciler, self._views_wanted = Reconciler(host, "networks", self._synchronize, self._tasks), False
         self._members: Callable[[], frozenset[str]] | None = None  # for the driver
         self._members_changed = Event()
         self._shielder: gevent.Greenlet | None = None
-        self._keeper: gevent.Greenlet | None = None
 
     def open(self) -> None:
         """Take up what an earlier run left, serve its metadata, start keeping it fresh."""
@@ -124,14 +124,14 @@ class Networks:
                 self._serve(network_id)
             except NetworkError as error:  # it could not be mended yet, which was logged
                 LOG.debug("%s: no metadata yet: %s", self.host, error)
-        self._keeper = gevent.spawn(self._keep)
         self._shielder = gevent.spawn(self._shield_on)
         self._elector = gevent.spawn(self._elect)
         self._learner = gevent.spawn(self._learn)
 
     def close(self) -> None:
         """Guests keep their networks; only the metadata service ends with this process."""
-        for greenlet in (self._keeper, self._shielder, self._elector, self._learner):
+        self._reconciler.close()
+        for greenlet in (self._shielder, self._elector, self._learner):
             if greenlet is not None:
                 greenlet.kill()
         if self.metadata is not None:
@@ -217,7 +217,7 @@ class Networks:
     def refresh_soon(self, *, only_routers: bool = False) -> None:
         """Have the desired state fetched soon; many requests at once become one."""
         self._views_wanted |= not only_routers
-        self._asked.set()
+        self._reconciler.request()
 
     def refresh(self) -> None:
         """Fetch the desired state and make it so. Raises the mesh's errors when the controller does not
@@ -340,7 +340,7 @@ class Networks:
                     self.driver.shield(self._members() if self._members else frozenset())
             except (NetworkError, OSError) as error:
                 LOG.error("%s: cannot block guest traffic to the cluster's hosts: %s; retrying", self.host, error)
-                gevent.sleep(RETRY_S[0])
+                gevent.sleep(RETRY_S)
                 self._members_changed.set()
 
     def _elect(self) -> None:
@@ -356,7 +356,7 @@ class Networks:
                     self._electing.wait()
             except Exception:  # it outlives every failure
                 LOG.exception("%s: electing the active host for external addresses failed", self.host)
-                gevent.sleep(RETRY_S[0])
+                gevent.sleep(RETRY_S)
 
     def _refresh_routers(self) -> bool:
         """Whether that was all: not where other routers run here now, or on other networks."""
@@ -403,18 +403,11 @@ class Networks:
         if self.metadata is not None:
             self.metadata.serve(network_id, self.driver.namespace(network_id))
 
-    def _keep(self) -> None:
-        pause_s: float | None = None  # until asked
-        while True:
-            asked = self._asked.wait(pause_s)
-            self._asked.clear()
-            views_wanted, self._views_wanted = self._views_wanted, False
-            try:
-                with self._tasks.run("update networks"):
-                    if views_wanted or pause_s is not None or not self._refresh_routers():
-                        self.refresh()
-                pause_s = None
-            except Exception as error:  # noqa: BLE001 - the keeper outlives every failure and tells its first
-                level = logging.WARNING if pause_s is None else logging.DEBUG
-                LOG.log(level, "%s: updating networks failed: %s; retrying", self.host, error)
-                pause_s = RETRY_S[0] if asked or pause_s is None else min(2 * pause_s, RETRY_S[1])
+    def _synchronize(self) -> None:
+        views_wanted, self._views_wanted = self._views_wanted, False
+        try:
+            if views_wanted or not self._refresh_routers():
+                self.refresh()
+        except Exception:
+            self._views_wanted = True
+            raise

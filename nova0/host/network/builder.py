@@ -16,7 +16,6 @@ from oslo_config import cfg
 from nova0.config import CONF, declare
 from nova0.host.network import dhcp_checksums, forwarding, host_dns, links
 from nova0.host.network.bridge import Bridges
-from nova0.host.network.dns.resolvers import Resolvers
 from nova0.host.network.dnsmasq import Dhcp, Place
 from nova0.host.network.firewall import endpoints, packets
 from nova0.host.network.firewall.host import Firewall
@@ -26,6 +25,7 @@ from nova0.host.network.physical.leases import Leases
 from nova0.host.network.physical.segments import Segments
 from nova0.host.network.routers import devices
 from nova0.host.network.routers.routers import Routers
+from nova0.host.network.zone_resolvers import Resolvers
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import ipv4_of
 from nova0.objects.network.topology import NetworkView, Port

@@ -18,15 +18,12 @@ from gevent.lock import RLock
 
 from nova0.host.network import forwarding, host_dns, links, requirements, shaping
 from nova0.host.network.announcements import ReusedAddresses
-from nova0.host.network.balancers import slots
-from nova0.host.network.balancers.driver import Balancer
 from nova0.host.network.bridge import same_network
 from nova0.host.network.builder import Builder
-from nova0.host.network.dns.name_server import NameServer, is_installed
-from nova0.host.network.dns.state import DnsState
 from nova0.host.network.dnsmasq import Dhcp
 from nova0.host.network.firewall import conntrack, endpoints, nft, packets, probe
 from nova0.host.network.firewall.monitor import FirewallMonitor
+from nova0.host.network.host_networks import HostNetworks
 from nova0.host.network.kernel_events import KernelEvents
 from nova0.host.network.namespace import Namespace
 from nova0.host.network.physical.segments import without_gateways
@@ -69,7 +66,6 @@ class LinuxNetworkDriver(Builder):
         self._kernel_events: KernelEvents | None = None  # of the host
         self._firewall_monitor = FirewallMonitor(host)
         self._reused: dict[str, ReusedAddresses] = {}
-        self._dns_state = DnsState(state_dir)
         self._lock = RLock()
 
     def open(self) -> None:
@@ -84,9 +80,6 @@ class LinuxNetworkDriver(Builder):
         if self._segments.open(self._seen):
             self._seen = links.look(self.host, self.cluster_id)
         self._leases.open()
-        self.dns_plan = self._dns_state.load_plan()
-        if not self.dns_plan.is_server:
-            self._dns_state.remove_server()
         there = {d.id for d in self._seen.devices.values() if d.kind == "network"}
         with self._lock:
             for path in self.directory.glob("*/view.json"):
@@ -176,17 +169,8 @@ class LinuxNetworkDriver(Builder):
     def vpn_networks(self) -> set[str]:
         return {vpn.network_id for vpn in self._vpns.views.values()}
 
-    def runs_balancers(self) -> bool:
-        return shutil.which("haproxy", path=requirements.PATH) is not None
-
-    def balancer_ids(self) -> list[str]:
-        return list(slots.owned_by(self.directory))
-
-    def balancer(self, balancer_id: str) -> Balancer:
-        from nova0.host.network.balancers.interfaces import HostNetworks
-        from nova0.host.network.balancers.linux import LinuxBalancer
-
-        networks = HostNetworks(
+    def host_networks(self) -> HostNetworks:
+        return HostNetworks(
             host=self.host,
             cluster_id=self.cluster_id,
             directory=self.directory,
@@ -196,15 +180,6 @@ class LinuxNetworkDriver(Builder):
             announce=self._segments.announce,
             host_addresses=self._host_addresses,
         )
-        return LinuxBalancer(balancer_id, networks, slots.owned_by(self.directory).get(balancer_id))
-
-    def runs_name_server(self) -> bool:
-        return is_installed()
-
-    def name_server(self) -> NameServer:
-        from nova0.host.network.dns.knot import Knot
-
-        return Knot(self._dns_state)
 
     def set_dns_plan(self, plan: DnsPlan) -> None:
         before, self.dns_plan = self.dns_plan, plan
@@ -212,7 +187,6 @@ class LinuxNetworkDriver(Builder):
             with self._lock:
                 for view in list(self._views.values()):
                     self._alone(view.id, f"network {view.name}", partial(self._serve, view))
-        self._dns_state.save_plan(plan)
 
     def _host_addresses(self) -> frozenset[str]:
         """Return the addresses of this machine, the mesh addresses of the others, and those of allowed endpoints."""
@@ -392,9 +366,6 @@ class LinuxNetworkDriver(Builder):
         appears to use it."""
         with self._lock:
             self._vpns.apply([])
-            balancers = slots.owned_by(self.directory)
-            for slot in balancers.values():
-                slot.release()
             underlay = self._sweep_underlay()
             here = [d for d in links.devices(self.host, self.cluster_id).values() if d.kind != "physical"]
             self._seen = links.look(self.host, self.cluster_id)
@@ -405,9 +376,6 @@ class LinuxNetworkDriver(Builder):
             removed = [
                 f"{'gateway' if device.kind == 'door' else device.kind} {device.name}" for device in here
             ] + underlay
-            removed += [f"load balancer {balancer_id}" for balancer_id in balancers]
-            removed += ["DNS server"] if self._dns_state.remove_server() else []
-            self._dns_state.save_plan(DnsPlan())
             rules = nft.loaded(self.cluster_id)
             for network_id in networks:
                 if self._dhcp(network_id).pid() is not None:

@@ -9,8 +9,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 
-from nova0.host.network.balancers.driver import Balancer, SimulatedBalancer
-from nova0.host.network.dns.name_server import NameServer
+from nova0.host.network.host_networks import HostNetworks
 from nova0.host.network.namespace import Namespace
 from nova0.host.network.wireguard.underlay import Underlay
 from nova0.objects.host import Carries, Trouble, VpnState, VpnView
@@ -21,6 +20,8 @@ from nova0.objects.network.topology import NetworkView, Port
 
 
 class NetworkDriver(ABC):
+    is_simulated = False
+
     def __init__(self) -> None:
         self.on_rebuilt: Callable[[str], None] = lambda network_id: None  # whose namespace may be another one
         self.dns_plan = DnsPlan()
@@ -65,28 +66,12 @@ class NetworkDriver(ABC):
         """The networks that its VPN servers are on."""
         return set()
 
-    def runs_balancers(self) -> bool:
-        """Return whether the programs that load balancers need are installed now."""
-        return True
-
-    def balancer_ids(self) -> list[str]:
-        """Return the load balancers that an earlier run has left on this host."""
-        return []
-
-    def balancer(self, balancer_id: str) -> Balancer:
-        """Return a new or adopted load balancer."""
-        return SimulatedBalancer()
-
-    def runs_name_server(self) -> bool:
-        """Return whether the programs that serve DNS zones are installed now."""
-        return True
-
-    def name_server(self) -> NameServer:
-        """Return the name server, with the zones that an earlier run has stored."""
-        return NameServer()
+    def host_networks(self) -> HostNetworks | None:
+        """Return the access to ports for host features, or None if the networks are simulated."""
+        return None
 
     def set_dns_plan(self, plan: DnsPlan) -> None:
-        """Store the plan for the next run, and let guests resolve their projects' zones. Raise OSError."""
+        """Let guests resolve their projects' zones. A call before `open` keeps the resolvers of an earlier run."""
         self.dns_plan = plan
 
     def ranges(self) -> list[str]:

@@ -36,6 +36,8 @@ class _Recorded(msgspec.Struct):
 class NoopNetworkDriver(NetworkDriver):
     """`state_dir`/fake-networks.json outlives the process unless `persist` is off, as devices would."""
 
+    is_simulated = True
+
     def __init__(
         self, host: str, state_dir: Path, persist: bool = True, physical_networks: Collection[str] = ()
     ) -> None:

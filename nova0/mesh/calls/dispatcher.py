@@ -169,9 +169,14 @@ class Dispatcher:
             raise ValueError(f"{cls.__name__}: topic {cls.topic!r} must be a non-empty name without '@' and NUL")
         if cls.topic in self.agents:
             raise ValueError(f"{self.node}: topic {cls.topic!r} is already served by {self.agents[cls.topic]!r}")
-        codecs = codecs_of(cls)
-        for name, row in cls.methods().items():
-            self._methods[cls.topic, name] = Handler(row, getattr(agent, name), codecs[name])
+        handlers: dict[tuple[str, str], Handler] = {}
+        for part in (agent, *agent.topic_parts):
+            codecs = codecs_of(type(part))
+            for name, row in type(part).methods().items():
+                if (cls.topic, name) in handlers:
+                    raise ValueError(f"{type(part).__name__}: topic {cls.topic!r} already has a method {name!r}")
+                handlers[cls.topic, name] = Handler(row, getattr(part, name), codecs[name])
+        self._methods |= handlers
         self.agents[cls.topic] = agent
         if self._ticking:
             self._start_timers(agent)
@@ -223,9 +228,10 @@ class Dispatcher:
         self._timers.clear()
 
     def _start_timers(self, agent: Surface) -> None:
-        for name, seconds in type(agent).timers().items():
-            task = self.tasks[agent.topic, name] = PeriodicTask(agent, name, seconds, self.watched)
-            self._timers.append(gevent.spawn(task.keep_running))
+        for part in (agent, *agent.topic_parts):
+            for name, seconds in type(part).timers().items():
+                task = self.tasks[agent.topic, name] = PeriodicTask(part, name, seconds, self.watched)
+                self._timers.append(gevent.spawn(task.keep_running))
 
     def describe(self) -> list[dict[str, Any]]:
         """One plain mapping per method, for people and programs."""

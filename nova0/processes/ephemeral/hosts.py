@@ -10,6 +10,7 @@ from nova0.config import CONF
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.store import Store
 from nova0.host.compute.compute_host import ComputeHost, Settings
+from nova0.host.exposure.feature import Exposure
 from nova0.host.operations.delete import delete
 from nova0.host.virt.fake import FakeDriver
 from nova0.mesh.membership import joining
@@ -62,3 +63,9 @@ def clear(machine: ComputeHost, store: Store) -> None:
     machine.networks.refresh_soon()
     for record in machine.volumes.records.all():
         machine.volumes.delete(record.volume)
+
+
+def close_exposed_ports(machine: ComputeHost) -> None:
+    """Wait until a host has released the ports that the restored database no longer has."""
+    if (exposure := machine.feature(Exposure)).known.ports:
+        exposure.refresh()

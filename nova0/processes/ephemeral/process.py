@@ -76,8 +76,7 @@ class EphemeralProcess:
             controller.services.tokens.forget()
             controller.services.attempts = Attempts()
         for machine in self._machines:
-            if machine.exposure.known.ports:
-                machine.exposure.known.refresh()
+            hosts.close_exposed_ports(machine)
 
 
 def _start_hosts(controller: Node, count: int) -> list[ComputeHost]:

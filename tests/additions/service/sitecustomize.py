@@ -3,5 +3,12 @@
 import importlib
 from pathlib import Path
 
-for name, directory in {"": "controller", ".api": "api", ".db.migrations": "migrations"}.items():
-    importlib.import_module(f"nova0.controller{name}").__path__.append(str(Path(__file__).parent / directory))
+DIRECTORIES = {
+    "controller": "controller",
+    "controller.db.migrations": "migrations",
+    "rpcapi": "rpcapi",
+    "host": "host",
+    "cli.commands": "commands",
+}
+for name, directory in DIRECTORIES.items():
+    importlib.import_module(f"nova0.{name}").__path__.append(str(Path(__file__).parent / directory))

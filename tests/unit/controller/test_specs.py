@@ -39,7 +39,8 @@ def test_every_declared_function_exists_and_takes_its_arguments():
         functions = [(one.delete, 2) for one in spec.owned] + [(one.function, 2) for one in spec.periodic]
         for reference, count in functions + [(one.function, 1) for one in spec.checks]:
             assert inspect.signature(registry.resolve(reference)).bind(*range(count))
-        assert all(callable(registry.resolve(one)) for one in spec.hooks.values())
+        others = [*spec.hooks.values(), *(one for kind in spec.drained for one in (kind.names, kind.move))]
+        assert all(callable(registry.resolve(one)) for one in others)
 
 
 def test_each_hook_is_defined_once_and_implemented():
@@ -95,7 +96,9 @@ def test_an_unused_service_is_not_imported(tmp_path):
     done = subprocess.run([sys.executable, "-c", script, tmp_path], cwd=REPO, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     packages = tuple(f"nova0.controller.{spec.name}." for spec in registry.specs() if spec.loaded_for)
-    assert {name for name in done.stdout.split() if name.startswith(packages)} == {f"{one}spec" for one in packages}
+    agents = {f"nova0.controller.{spec.agent.partition(':')[0]}" for spec in registry.specs() if spec.agent}
+    loaded = {name for name in done.stdout.split() if name.startswith(packages)}
+    assert loaded - agents == {f"{one}spec" for one in packages}
 
 
 def test_a_failed_periodic_task_does_not_skip_the_later_ones(store, tmp_path, monkeypatch, caplog):

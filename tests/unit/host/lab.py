@@ -23,12 +23,14 @@ from nova0.objects.image import ImageHolders, ImageRef
 from nova0.objects.instance import Instance, Keypair
 from nova0.objects.network.balancers import BalancerState, BalancerView
 from nova0.objects.network.dns import DnsPlan
-from nova0.objects.network.exposed import ExposedPorts
+from nova0.objects.network.exposed import ExposedPort, ExposedPorts
 from nova0.objects.network.routers import RouterViews
 from nova0.objects.network.topology import FixedIpv4, NetworkPieces, NetworkView, Port, Subnet, in_piece
 from nova0.objects.volume import HostCertificate
+from nova0.rpcapi.balancers import BalancerControllerAPI
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import ConductorAPI
+from nova0.rpcapi.dns import DnsControllerAPI
 from nova0.rpcapi.images import ImagesAPI
 from nova0.rpcapi.network import NetworkAPI
 from tests.local_net import LocalBus, LocalNet
@@ -36,7 +38,7 @@ from tests.local_net import LocalBus, LocalNet
 NETWORK = "11111111-2222-4333-8444-555555555555"
 
 
-class FakeConductor(ConductorAPI):
+class FakeConductor(ConductorAPI, BalancerControllerAPI, DnsControllerAPI):
     """Permits every start, places nothing, takes nothing away, until told otherwise; remembers what it was told."""
 
     def __init__(self) -> None:
@@ -52,6 +54,7 @@ class FakeConductor(ConductorAPI):
         self.changes: list[tuple[str, int, int]] = []
         self.asked: list[tuple[str, int]] = []
         self.balancers: dict[str, BalancerView] = {}
+        self.ports: tuple[ExposedPort, ...] = ()
         self.balancer_states: list[BalancerState] = []
         self.before_answer = lambda: None
 
@@ -88,7 +91,7 @@ class FakeConductor(ConductorAPI):
         ]
 
     def exposed_after(self, after: str | None) -> ExposedPorts:
-        return ExposedPorts(ports=())
+        return ExposedPorts(ports=self.ports)
 
     def routers_after(self, after: str | None) -> RouterViews:
         return RouterViews(routers=())
@@ -184,15 +187,15 @@ def kill_host(machine: ComputeHost) -> None:
     machine.bus.net.kill(machine.bus)  # type: ignore[attr-defined]
     machine.driver.on_event = lambda event: None
     machine.adoption.close()
-    machine.exposure.close()
-    machine.balancers.close()
+    for feature in machine.features:
+        feature.close()
     machine.volumes.close()
     machine.connectors.close()
     machine.upkeep.close()
     machine.self_fence.close()
     machine.power.close()
     machine.guests.close()
-    machine.networks._keeper.kill()
+    machine.networks._reconciler.close()
     machine.networks._shielder.kill()
     machine.networks._elector.kill()
     machine.networks._learner.kill()

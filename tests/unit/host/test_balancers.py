@@ -8,10 +8,12 @@ import pytest
 from gevent.event import Event
 from msgspec.structs import replace
 
-from nova0.host.guests import balancers
+from nova0.host.balancers import feature as balancers
+from nova0.host.balancers.feature import Balancers
 from nova0.mesh.errors import Busy
 from nova0.objects.errors import NetworkError
 from nova0.objects.network.balancers import BalancerView, HealthMonitor, Member, MemberPool, Statistics
+from nova0.rpcapi.balancers import BalancerHostAPI
 from tests.waiting import wait_until
 
 MEMBER = Member(id=str(uuid4()), address="10.0.0.5", protocol_port=80)
@@ -23,7 +25,7 @@ def assign(lab, view=None):
     pool = MemberPool(id=str(uuid4()), protocol="TCP", members=(MEMBER,), monitor=MONITOR)
     view = view or BalancerView(id=str(uuid4()), revision=0, port_ids=(str(uuid4()),), vips=("10.0.0.9",))
     lab.conductor.balancers[view.id] = view = replace(view, revision=view.revision + 1, pools=(pool,))
-    lab.network().balancers_changed("lab1")
+    lab.controller.stub(BalancerHostAPI).balancers_changed("lab1")
     return view
 
 
@@ -37,17 +39,19 @@ def running(lab):
     machine = lab.host()
     view = assign(lab)
     assert next_report(lab).healthy == {MEMBER.id: True}
-    wait_until(lambda: not machine.balancers._requested)
-    return machine.balancers._running[view.id][0]
+    feature = machine.feature(Balancers)
+    wait_until(lambda: not (feature.reconciler.is_active or feature._reporter.is_active))
+    return feature._running[view.id].balancer
 
 
 def test_changes_and_removal_are_followed(lab, running):
     assert wait_until(lambda: lab.conductor.reports)[-1].runs_balancers
     assign(lab, running.view)
     assert next_report(lab).revision == 2
+    reconciler = lab.machines["lab1"].feature(Balancers)._running[running.view.id].reconciler
     lab.conductor.balancers.clear()
-    lab.network().balancers_changed("lab1")
-    wait_until(lambda: running.view is None and not lab.machines["lab1"].balancers._greenlets)
+    lab.controller.stub(BalancerHostAPI).balancers_changed("lab1")
+    wait_until(lambda: running.view is None and not reconciler.is_active)
 
 
 def test_a_returning_controller_gets_every_state_again(lab, running):
@@ -65,10 +69,9 @@ def test_a_returning_host_gives_up_a_load_balancer_that_moved(lab, running):
 
 def test_an_outdated_store_removes_nothing(lab, running):
     machine = lab.machines["lab1"]
-    machine.networks.store_mismatch = lambda: "restored"
+    machine.bus.store_mismatch = lambda: "restored"
     lab.conductor.balancers.clear()
-    machine.balancers.refresh_soon()
-    wait_until(lambda: not machine.balancers._requested)
+    assert machine.feature(Balancers).reconciler.request().get() == "restored"
     assert running.view is not None
 
 
@@ -95,7 +98,7 @@ def test_a_stalled_load_balancer_delays_no_other(lab, running):
 
 
 def test_counters_wait_for_their_interval_but_health_does_not(lab, running):
-    sync, state = lab.machines["lab1"].balancers, running.reconcile()
+    sync, state = lab.machines["lab1"].feature(Balancers), running.reconcile()
     counted = replace(state, statistics={str(uuid4()): Statistics(bytes_in=1)})
     sync._counters_due = float("inf")
     assert not sync._is_due(counted)

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from nova0.host.network.dns import name_server
+from nova0.host.dns import name_server
 from nova0.objects.errors import NetworkError
 
 pytestmark = pytest.mark.quick

@@ -6,7 +6,7 @@ import gevent
 import msgspec
 import pytest
 
-from nova0.host.guests import networks
+from nova0.host.features import reconciler
 from nova0.host.guests.records import Records
 from nova0.host.network.none import NoopNetworkDriver
 from nova0.host.operations import adopt
@@ -114,7 +114,8 @@ def test_a_controller_that_comes_back_is_told_everything_again(lab):
 
 def test_an_absent_controller_does_not_fill_the_log(lab, monkeypatch, caplog):
     monkeypatch.setattr(adopt, "RETRY_S", (0.01, 0.01))
-    monkeypatch.setattr(networks, "RETRY_S", (0.01, 0.01))
+    for name in ("FIRST_RETRY_S", "MAX_RETRY_S"):
+        monkeypatch.setattr(reconciler, name, 0.01)
     lab.net.kill(lab.controller)
     caplog.set_level("INFO")
     machine = lab.host()
@@ -125,7 +126,7 @@ def test_an_absent_controller_does_not_fill_the_log(lab, monkeypatch, caplog):
         compute.sync_power_states()
         gevent.sleep(0.02)
     told = [record.message for record in caplog.records if record.name.startswith("nova0.host")]
-    assert len(told) == 2, told
+    assert len(told) == 1, told
     lab.controller_up()
     assert machine.adoption.adopted.wait(30)
 

@@ -11,6 +11,7 @@ import typing
 import msgspec
 import pytest
 
+from nova0 import rpcapi
 from nova0.cli.cloud.surfaces import surfaces
 from nova0.mesh.codec import codecs_of
 from nova0.mesh.errors import BadArguments
@@ -23,17 +24,10 @@ from nova0.objects.host import (
 from nova0.objects.instance import Instance
 from nova0.objects.network.topology import NetworkView, Rule
 from nova0.rpcapi.compute import ComputeAPI
-from nova0.rpcapi.conductor import ConductorAPI
-from nova0.rpcapi.images import ImagesAPI
-from nova0.rpcapi.network import NetworkAPI
-from nova0.rpcapi.notifications import NotificationsAPI
-from nova0.rpcapi.replication import ControllerAPI, LeaderAPI, ReplicaAPI
-from nova0.rpcapi.volume import VolumeAPI
 
 pytestmark = pytest.mark.quick
 
-SURFACES = (ComputeAPI, ConductorAPI, ImagesAPI, NetworkAPI, NotificationsAPI, VolumeAPI)
-SURFACES += (ControllerAPI, LeaderAPI, ReplicaAPI)
+SURFACES = rpcapi.surfaces()
 # free by their nature, and nothing but a value of JSON on their way to a guest or a person
 FREE = {
     "notifications.notify.message",
@@ -102,7 +96,7 @@ def test_no_text_of_a_record_or_call_takes_what_ends_a_line_or_steers_a_terminal
 
 
 def test_every_surface_of_the_application_is_walked_here():
-    assert set(SURFACES) | {MeshAPI, LocalAgent} == set(surfaces())
+    assert {one.topic for one in (*SURFACES, MeshAPI, LocalAgent)} == {one.topic for one in surfaces()}
     assert {Instance, NetworkView, Rule, HostState} <= set(RECORDS)
 
 

@@ -12,8 +12,8 @@ from wsgiref.handlers import format_date_time
 import bottle
 
 from nova0.controller.api import microversion, resource
-from nova0.controller.api.error_bodies import placement_shape
 from nova0.controller.api.microversion import Version
+from nova0.controller.api.placement import error_body
 from nova0.controller.api.resource import Route
 from nova0.controller.api.service import Routes, Service
 from nova0.controller.auth.tokens import Tokens
@@ -82,4 +82,4 @@ def _shape(error: ApiError) -> dict[str, Any]:
     error.data = error.data | {"request_id": environ["nova0.request_id"]}
     if environ.get("nova0.version", MINIMUM) >= _ERROR_CODES:
         error.data["code"] = error.kind if error.kind.startswith("placement.") else "placement.undefined_code"
-    return placement_shape(error)
+    return error_body.shape(error)

@@ -11,7 +11,8 @@ from functools import cache
 from ipaddress import ip_address, ip_network
 from typing import Any
 
-from nova0.controller.network.routing.router_ports import BALANCER, FLOATING, GATEWAY, INTERFACE
+from nova0.controller.network import port_owners
+from nova0.controller.network.routing.router_ports import FLOATING, GATEWAY, INTERFACE
 from nova0.controller.network.wireguard.vpns import OWNER as VPN
 
 # ruff: noqa: S608 - words of our own
@@ -19,13 +20,14 @@ Rows = Callable[[str], Iterable[Any]]  # runs a statement; all calls see the sam
 
 _HELD = "SELECT ip_address, port.id, device_id FROM port JOIN fixed_address ON port_id = port.id WHERE "
 _NOT_OF_ITS_PORT = "NOT EXISTS (SELECT 1 FROM fixed_address a WHERE a.port_id = f.port_id AND ip_address = fixed_ip)"
+_APPLIANCES = ", ".join(f"'{owner}'" for owner in sorted(port_owners.appliances()))
 _FAULTS = {  # what is said of each row -> the statement that finds them
     "leaked: {} is allocated to port {}, which no longer exists": (
         "SELECT ip_address, port_id FROM fixed_address WHERE port_id NOT IN (SELECT id FROM port)"
     ),
     "leaked: {} is allocated to port {} of server {}, which no longer exists": (
         f"{_HELD} (made_by_us OR substr(device_owner, 1, 8) = 'compute:' AND device_id != '') "
-        f"AND device_owner != '{BALANCER}' "
+        f"AND device_owner NOT IN ({_APPLIANCES}) "
         "AND NOT EXISTS (SELECT 1 FROM instance WHERE uuid = device_id AND deleted_at IS NULL)"
     ),
     "leaked: {} is allocated to port {} of floating IP {}, which no longer exists or does not use it": (

@@ -9,7 +9,7 @@ from nova0.controller.db.base_table import new_id, placeholders
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.network_tables import PortBindingRow, PortRow
 from nova0.controller.db.sql.connection import DATABASE
-from nova0.controller.network import published_names
+from nova0.controller.network import port_owners, published_names
 from nova0.controller.network.routing import candidates, changes, router_ports
 from nova0.controller.network.routing.router_ports import Held
 from nova0.controller.network.routing.tables import FloatingIpRow, ForwardingRow
@@ -121,7 +121,7 @@ def _target(row: FloatingIpRow, port: PortRow, fixed_ip: str | None) -> Held:
         why = f"has device owner {port.device_owner} and cannot have a floating IP"
     elif not held:
         why = f"does not have {fixed_ip} as an IPv4 fixed_ip_address" if fixed_ip else "has no fixed IPv4 addresses"
-    elif len(held) > 1 and port.device_owner != router_ports.BALANCER:  # Its first address is the VIP.
+    elif len(held) > 1 and port.device_owner not in port_owners.appliances():
         why = "has multiple fixed IPv4 addresses. Must provide a specific IPv4 address when assigning a floating IP"
     else:
         return held[0]

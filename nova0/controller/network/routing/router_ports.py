@@ -8,12 +8,10 @@ from typing import Any, NamedTuple
 from nova0.controller import errors
 from nova0.controller.db.network_tables import PortRow, SubnetRow
 from nova0.controller.db.sql.connection import DATABASE
-from nova0.controller.network import addresses, allocation
+from nova0.controller.network import addresses, allocation, port_owners
 
 INTERFACE, GATEWAY, FLOATING = "network:router_interface", "network:router_gateway", "network:floatingip"
 OWNERS = (INTERFACE, GATEWAY, FLOATING)
-VPN, BALANCER = "network:vpn", "network:load_balancer"
-_DEVICES = {VPN: "VPN", BALANCER: "load balancer"}
 NO_PROJECT = ""  # of those on external networks, as in Neutron: only admins see them, and no quota counts them
 _HELD = (
     'SELECT "port_id", "subnet_id", "ip_address", "cidr", "gateway_ip" FROM "fixed_address" '
@@ -96,7 +94,7 @@ def is_as_asked(port_id: str | None, fixed: list[dict[str, str]]) -> bool:
 
 def check_delete(row: PortRow) -> None:
     """Through the API of ports. ApiError 409 for one of these."""
-    if row.device_owner in (*OWNERS, BALANCER):
+    if row.device_owner in (*OWNERS, *port_owners.appliances()):
         raise errors.Conflict(
             f"Port {row.id} cannot be deleted directly via the port API: has device owner {row.device_owner}.",
             "ServicePortInUse",
@@ -114,8 +112,8 @@ def check_update(row: PortRow, item: dict[str, Any]) -> None:
 
 
 def check_device_update(port: PortRow, item: dict[str, Any]) -> None:
-    """Raise Conflict if an update would change the device or the addresses of a VPN's or load balancer's port."""
-    if port.device_owner not in _DEVICES:
+    """Raise Conflict if an update would change the device or the addresses of a declared owner's port."""
+    if port.device_owner not in port_owners.nouns():
         return
     changed = [
         key
@@ -125,5 +123,5 @@ def check_device_update(port: PortRow, item: dict[str, Any]) -> None:
     if "fixed_ips" in item and not is_as_asked(port.id, item["fixed_ips"]):
         changed.append("fixed_ips")
     if changed:
-        device = f"{_DEVICES[port.device_owner]} {port.device_id}"
+        device = f"{port_owners.nouns()[port.device_owner]} {port.device_id}"
         raise errors.Conflict(f"{changed[0]}: port {port.id} is in use by {device}.", "ServicePortInUse")

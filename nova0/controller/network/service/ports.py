@@ -12,7 +12,7 @@ from nova0.controller.caller import Caller, service_call, transactional
 from nova0.controller.db.base_table import now
 from nova0.controller.db.network_tables import FixedAddressRow, NetworkRow, PortRow, RbacPolicyRow
 from nova0.controller.db.store import commits_first
-from nova0.controller.network import addresses, allocation, bindings, quotas, resources, revision, sharing
+from nova0.controller.network import addresses, allocation, bindings, port_owners, quotas, resources, revision, sharing
 from nova0.controller.network.extensions import dns, ipv6, port_extras
 from nova0.controller.network.routing import floating, router_ports
 from nova0.controller.network.service import access, networks, port_checks, qos_policies
@@ -195,7 +195,7 @@ def _apply(caller: Caller, row: PortRow, spec: PortChanges) -> None:
     groups = or_default(spec.security_groups, row.security_groups)
     row.security_groups = port_checks.groups_for(caller, row.project_id, groups, row.port_security_enabled)
     _apply_extras(caller, network, row, spec)
-    if spec.fixed_ips is not None and row.device_owner not in (*router_ports.OWNERS, router_ports.BALANCER):
+    if spec.fixed_ips is not None and row.device_owner not in (*router_ports.OWNERS, *port_owners.appliances()):
         _readdress(row, spec.fixed_ips)
     elif other_mac and any(map(ipv6.is_automatic, allocation.subnets_of(row.network_id))):
         _readdress(row, [{"ip_address": one.ip_address} for one in _fixed(row.id)])

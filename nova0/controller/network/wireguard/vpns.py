@@ -19,13 +19,14 @@ from nova0.controller.hosts import fitting
 from nova0.controller.network import allocation, groups, revision
 from nova0.controller.network.routing import floating, router_ports
 from nova0.controller.network.routing.candidates import Liveness
+from nova0.controller.network.spec import VPN_OWNER
 from nova0.controller.network.wireguard.tables import Sponsor, VpnClientRow, VpnRow
 from nova0.controller.scheduler import network_needs as needs
 from nova0.objects.host import MOST_VPN_CLIENTS, MOST_VPNS, VpnClient, VpnState, VpnView
 
 log = logging.getLogger(__name__)
 
-OWNER = router_ports.VPN
+OWNER = VPN_OWNER
 CLIENT_RANGES = (IPv4Network("100.127.255.0/24"), IPv4Network("198.19.255.0/24"))  # that few people have at home
 
 declare(

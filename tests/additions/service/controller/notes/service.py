@@ -9,6 +9,7 @@ from nova0.controller.notes.spec import SPEC
 from nova0.controller.notes.tables import NoteRow
 
 from nova0.controller.caller import Caller, service_call
+from nova0.controller.conductor.service_agent import notify_hosts
 from nova0.controller.errors import Conflict, NotFound
 from nova0.controller.quota import declared, enforcement, remedy
 
@@ -22,6 +23,7 @@ def create(caller: Caller, title: str, text: str) -> NoteRow:
         for excess in enforcement.exceeded(declared.limits_of(SPEC, project_id), {"notes": 1}, lambda: used):
             advice = remedy.for_project(project_id, [excess])
             raise Conflict(f"The quota of {excess.limit} notes is exceeded. {advice}", "OverQuota")
+        notify_hosts("notes", "")
         return NoteRow.create(id=id, project_id=project_id, title=title)
 
     with files.written(caller.services.state_dir, id, text):
@@ -41,7 +43,11 @@ def get(caller: Caller, id: str) -> tuple[NoteRow, str]:
 
 @service_call("notes DELETE /notes/{id}", needs="member", resource="note")
 def delete(caller: Caller, id: str) -> None:
-    caller.store.write(lambda: _find(caller, id).delete_instance())
+    def transaction() -> None:
+        _find(caller, id).delete_instance()
+        notify_hosts("notes", "")
+
+    caller.store.write(transaction)
     files.remove(caller.services.state_dir, id)
 
 

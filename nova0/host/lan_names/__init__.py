@@ -1,0 +1,1 @@
+"""Announces the names of servers on the LAN by mDNS."""
