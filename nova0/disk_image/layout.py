@@ -63,7 +63,7 @@ _FLATTEN = "flatten it with `qemu-img convert -O qcow2` first"
 _CONVERT = "convert it with `qemu-img convert -O qcow2` first"
 
 # qcow2
-_CORRUPT, _DATA_FILE, _COMPRESSION, _SUBCLUSTERS = 1 << 1, 1 << 2, 1 << 3, 1 << 4
+_CORRUPT, DATA_FILE_FEATURE, _COMPRESSION, _SUBCLUSTERS = 1 << 1, 1 << 2, 1 << 3, 1 << 4
 _KNOWN_FEATURES = 0b11111
 _OFFSET = 0x00FFFFFFFFFFFE00
 _COMPRESSED = 1 << 62
@@ -167,7 +167,7 @@ class _Qcow2:
             (header_bytes,) = struct.unpack_from(">I", head, 100)
         if backing:
             raise BadFormat(f"the qcow2 image has a backing file: {_FLATTEN}")
-        if features & _DATA_FILE:
+        if features & DATA_FILE_FEATURE:
             raise BadFormat(f"the qcow2 image keeps its data in another file: {_FLATTEN}")
         if method:
             raise BadFormat("the qcow2 image is encrypted, which is not supported: decrypt it first")

@@ -118,9 +118,9 @@ class Listener(WithTls, kw_only=True):
     protocol_port: PortNumber
     default_pool_id: Uuid | None = None
     connection_limit: types.ConnectionLimit = -1
-    timeout_client_data: Count = 50_000
-    timeout_member_connect: Count = 5_000
-    timeout_member_data: Count = 50_000
+    timeout_client_data: Count = types.DATA_TIMEOUT_MS
+    timeout_member_connect: Count = types.CONNECT_TIMEOUT_MS
+    timeout_member_data: Count = types.DATA_TIMEOUT_MS
     timeout_tcp_inspect: Count = 0
     allowed_cidrs: Annotated[list[Cidr], Meta(max_length=MAX_CIDRS)] | None = None
     insert_headers: dict[types.Header, Annotated[str, Meta(pattern=r"(?i)\A(?:true|false)\Z")]] = {}
@@ -158,7 +158,7 @@ class Listener(WithTls, kw_only=True):
 
 
 class Persistence(Attributes, kw_only=True):
-    type: Literal["SOURCE_IP", "HTTP_COOKIE", "APP_COOKIE"]
+    type: types.PersistenceType
     cookie_name: types.Token | None = None
     persistence_timeout: types.Interval | None = None
     persistence_granularity: Address | None = None

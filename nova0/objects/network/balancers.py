@@ -27,6 +27,8 @@ Retries = Annotated[int, Meta(ge=1, le=10)]
 Weight = Annotated[int, Meta(ge=0, le=256)]
 ConnectionLimit = Annotated[int, Meta(ge=-1, le=(1 << 31) - 1)]
 Threads = Annotated[int, Meta(ge=1, le=64)]
+DATA_TIMEOUT_MS, CONNECT_TIMEOUT_MS = 50_000, 5_000  # These are the defaults of Octavia.
+PersistenceType = Literal["SOURCE_IP", "HTTP_COOKIE", "APP_COOKIE"]
 MaxConnections = Annotated[int, Meta(ge=1, le=250_000)]
 TlsVersion = Literal["TLSv1", "TLSv1.1", "TLSv1.2", "TLSv1.3"]
 Alpn = Literal["h2", "http/1.1", "http/1.0"]
@@ -97,9 +99,9 @@ class Listener(Struct, frozen=True, kw_only=True):
     protocol_port: PortNumber
     default_pool_id: Uuid | None = None
     connection_limit: ConnectionLimit = -1
-    timeout_client_data: Count = 50_000
-    timeout_member_connect: Count = 5_000
-    timeout_member_data: Count = 50_000
+    timeout_client_data: Count = DATA_TIMEOUT_MS
+    timeout_member_connect: Count = CONNECT_TIMEOUT_MS
+    timeout_member_data: Count = DATA_TIMEOUT_MS
     timeout_tcp_inspect: Count = 0
     allowed_cidrs: tuple[Cidr, ...] | None = None  # None allows every client.
     headers: tuple[Header, ...] = ()
@@ -139,7 +141,7 @@ class HealthMonitor(Struct, frozen=True, kw_only=True):
 class Persistence(Struct, frozen=True, kw_only=True):
     """Session persistence. The timeout and the granularity, which is a netmask, are only set for UDP."""
 
-    type: Literal["SOURCE_IP", "HTTP_COOKIE", "APP_COOKIE"]
+    type: PersistenceType
     cookie_name: Token | None = None
     persistence_timeout: Interval | None = None
     persistence_granularity: Address | None = None

@@ -13,11 +13,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from nova0.disk_image.layout import DATA_FILE_FEATURE
 from nova0.host.disk import file_server, ownership
 from nova0.objects.errors import VolumeError
 
 WRITERS_BYTE = 101  # Each QEMU that may write to an image holds a lock on this byte of the file.
-DATA_FILE_FEATURE = 1 << 2
 _LOCK = "hhqqi"  # struct flock
 
 

@@ -7,6 +7,7 @@ import struct
 import tempfile
 from pathlib import Path
 
+from nova0.disk_image.layout import DATA_FILE_FEATURE
 from nova0.host.disk import blank, copies, file_server, overlay, ownership
 from nova0.host.disk.ownership import Owner
 from nova0.host.virt.driver import GuestDisks, disk_name
@@ -17,7 +18,6 @@ from nova0.objects.instance import Instance
 from nova0.system import atomic_file
 
 _HEADER = struct.Struct(">8sQ56xQ")  # magic and version, where the backing file's name is, incompatible features
-_DATA_FILE = 1 << 2
 
 
 def make(instance: Instance, disks: GuestDisks, owner: Owner) -> None:
@@ -59,7 +59,7 @@ def check_header(disk: Path) -> None:
     while its guest runs."""
     head = ownership.read_at(disk, 0, _HEADER.size).ljust(_HEADER.size, b"\0")
     magic, backing_file, features = _HEADER.unpack(head)
-    if magic != b"QFI\xfb\0\0\0\3" or backing_file or features & _DATA_FILE:
+    if magic != b"QFI\xfb\0\0\0\3" or backing_file or features & DATA_FILE_FEATURE:
         raise ImageUnusable(f"{disk} is not a standalone qcow2 file: check who changed it")
 
 
