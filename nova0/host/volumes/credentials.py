@@ -55,7 +55,7 @@ class Credentials:
         try:
             return tls_name(host, self._bus.stub(VolumeAPI, host).public_key())
         except MeshError as error:
-            raise VolumeError(f"cannot get the public key of {host} ({error}): see `nova0 status`") from error
+            raise VolumeError(f"cannot get the public key of {host} ({error}): see `nova0 agents`") from error
 
     def public_key(self) -> bytes:
         key = serialization.load_pem_private_key(self._key(), password=None).public_key()
@@ -67,7 +67,7 @@ class Credentials:
         try:
             issued = self._bus.stub(ConductorAPI).certify(self.public_key())
         except MeshError as error:
-            raise VolumeError(f"cannot get a certificate from the controller ({error}): see `nova0 status`") from error
+            raise VolumeError(f"cannot get a certificate from the controller ({error}): see `nova0 agents`") from error
         authority = ssl.DER_cert_to_PEM_cert(issued.authority).encode()
         certificate = ssl.DER_cert_to_PEM_cert(issued.certificate).encode()
         files = {"dh-params.pem": DH_PARAMETERS, "ca-cert.pem": authority}
