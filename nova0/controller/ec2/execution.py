@@ -11,8 +11,8 @@ from nova0.controller.auth.aws_policy import access
 from nova0.controller.caller import Caller
 from nova0.controller.ec2 import kinds, policy, transaction
 from nova0.controller.ec2.account import Account, Item, derived_id, invalid
-from nova0.controller.ec2.actions import launch_templates, vpcs
-from nova0.controller.ec2.registry import ACTIONS, Action
+from nova0.controller.ec2.actions import vpcs
+from nova0.controller.ec2.registry import ACTIONS, VARIANTS, Action
 from nova0.controller.errors import ApiError, AwsError
 from nova0.system import plugins
 from nova0.system.threads import offload_for
@@ -63,13 +63,12 @@ def execute(caller: Caller, region: str, action: Action, parameters: Item) -> It
     _apply_role(caller, action, parameters)
     if not all(one.get("Tags") for one in parameters.get("TagSpecifications", ())):
         raise invalid("Tag specification must have at least one tag")
-    # An account is one project, also for an administrator. Only publishing an image needs that role.
-    if authorized.context.is_admin and action.name != "ModifyImageAttribute":
+    if authorized.context.is_admin and not action.keeps_admin_role:
         authorized = replace(
             authorized, context=replace(authorized.context, roles=authorized.context.roles - {"admin"})
         )
-    if action.name == "RunInstances" and parameters.get("LaunchTemplate"):
-        action, arguments = replace(action, function=launch_templates.launch), {"parameters": parameters}
+    if (variant := VARIANTS.get(action.name)) and parameters.get(variant[0]):
+        action, arguments = replace(action, function=variant[1]), {"parameters": parameters}
     else:
         arguments = action.arguments(parameters)
     if action.prepare:

@@ -13,6 +13,7 @@ from nova0.controller.ec2.policy import DESCRIBE, MODIFY
 
 F = TypeVar("F", bound=Callable[..., Any])
 ACTIONS: dict[str, Action] = {}
+VARIANTS: dict[str, tuple[str, Callable[..., Item]]] = {}  # Each action can have one parameter and its function.
 _QUERY = ("Filters", "MaxResults", "NextToken")
 
 
@@ -27,6 +28,7 @@ class Action:
     members: dict[str, list[str]]
     fixed: dict[str, Any]
     prepare: Callable[[Item], Item] | None
+    keeps_admin_role: bool
 
     def arguments(self, given: Item) -> Item:
         """Return the function's keyword arguments for the parameters of a request."""
@@ -69,12 +71,14 @@ def action(
     members: dict[str, str] | None = None,
     fixed: dict[str, tuple[Any, ...]] | None = None,
     prepare: Callable[[Item], Item] | None = None,
+    keeps_admin_role: bool = False,
 ) -> Callable[[F], F]:
     """Register a function as the action of the same name. It receives an `Account` and runs in one transaction.
 
     `call` names the equivalent OpenStack call, so that a role which policy_file grants that call also gets the action.
     `members` lists the implemented members of a structure. `fixed` has the accepted values of other parameters.
     `prepare` runs on a thread before the transaction, and returns the arguments with the results of slow work.
+    An administrator acts as a member of one project, unless `keeps_admin_role` is set.
     """
 
     def register(function: F) -> F:
@@ -91,7 +95,18 @@ def action(
             members={path: names.split() for path, names in (members or {}).items()},
             fixed=fixed or {},
             prepare=prepare,
+            keeps_admin_role=keeps_admin_role,
         )
+        return function
+
+    return register
+
+
+def variant(name: str, parameter: str) -> Callable[[F], F]:
+    """Register a function that replaces an action if a request has this parameter. It receives all `parameters`."""
+
+    def register(function: F) -> F:
+        VARIANTS[name] = parameter, function
         return function
 
     return register

@@ -138,6 +138,7 @@ def describe_image_attribute(account: Account, image_id: str, attribute: str) ->
 @action(
     _UPDATE,
     members={"LaunchPermission": "Add Remove", "LaunchPermission.Add": "Group", "LaunchPermission.Remove": "Group"},
+    keeps_admin_role=True,  # Publishing an image needs that role.
 )
 def modify_image_attribute(
     account: Account,

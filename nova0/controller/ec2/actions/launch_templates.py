@@ -13,7 +13,7 @@ from nova0.controller.ec2.account import Account, Item, bad_combination, invalid
 from nova0.controller.ec2.actions import tags
 from nova0.controller.ec2.filters import Query
 from nova0.controller.ec2.kinds import TEMPLATE
-from nova0.controller.ec2.registry import ACTIONS, action
+from nova0.controller.ec2.registry import ACTIONS, action, variant
 from nova0.controller.ec2.tables import RecordRow
 from nova0.controller.errors import AwsError
 from nova0.controller.formats.times import timestamp
@@ -164,6 +164,7 @@ def delete_launch_template_versions(
     return {"SuccessfullyDeletedLaunchTemplateVersions": deleted, "UnsuccessfullyDeletedLaunchTemplateVersions": failed}
 
 
+@variant("RunInstances", "LaunchTemplate")
 def launch(account: Account, parameters: Item) -> Item:
     """Run instances from a template. The parameters of the request take precedence."""
     given, run = dict(parameters), ACTIONS["RunInstances"]
