@@ -14,8 +14,8 @@ from nova0.controller.api.http.server import tls_context
 from nova0.controller.compute.flavors import seed_flavors
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.identity.bootstrap import bootstrap
-from nova0.controller.image import catalogue
 from tests import stores
+from tests.registered_images import register_file
 from tests.slow_link import SlowLink
 from tests.unit.host.lab import kill_host, start_host
 from tests.waiting import wait_until
@@ -68,9 +68,7 @@ class Tree:
     def add_image(self, size=4096, cloud="top", **more):
         (file := self.folder / "image").write_bytes(os.urandom(size))
         services = self.clouds[cloud].services
-        return catalogue.register_file(
-            services.store, services.state_dir, name="tiny", path=file, disk_format="raw", **more
-        )
+        return register_file(services.store, services.state_dir, name="tiny", path=file, disk_format="raw", **more)
 
     def token(self, name):
         return ok(self.clouds[name].admin.post("/nova0/v1/cell-tokens"))["cell_token"]["token"]

@@ -12,6 +12,7 @@ import pytest
 from nova0.config import CONF
 from nova0.controller.image import catalogue, storage
 from tests.disk_images import qcow2
+from tests.registered_images import register_file
 
 pytestmark = pytest.mark.postgresql
 
@@ -463,11 +464,11 @@ def test_a_file_of_this_machine_becomes_an_image_hosts_can_read(cloud, tmp_path)
     parts = {}
     for part in ("kernel", "ramdisk"):
         (tmp_path / part).write_bytes(part.encode())
-        parts[f"{part}_id"] = catalogue.register_file(
+        parts[f"{part}_id"] = register_file(
             cloud.store, services.state_dir, name=part, path=tmp_path / part, disk_format="raw"
         )
     (tmp_path / "disk").write_bytes(bytes(range(256)) * 10)
-    image_id = catalogue.register_file(
+    image_id = register_file(
         cloud.store, services.state_dir, name="disk", path=tmp_path / "disk", disk_format="raw", properties=parts
     )
     found = cloud.store.read(lambda: catalogue.ref(image_id))

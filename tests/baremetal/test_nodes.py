@@ -15,7 +15,7 @@ from nova0.controller.db.compute_tables import FaultRow
 from nova0.controller.errors import Unimplemented
 from nova0.controller.hosts import fence_command
 from nova0.controller.image import distributions
-from nova0.controller.image.catalogue import ref, register_file
+from nova0.controller.image.catalogue import ref
 from nova0.controller.scheduler.filters.driver_filter import DriverFilter
 from nova0.controller.scheduler.network_needs import Needs
 from nova0.controller.servers import driver_support
@@ -41,6 +41,7 @@ from tests.baremetal.simulated import (
     enrolment,
     states,
 )
+from tests.registered_images import register_file
 from tests.unit.conductor.conftest import TINY
 from tests.unit.host.lab import start_host
 from tests.unit.host.test_with_conductor import WholeCloud

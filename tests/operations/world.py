@@ -32,7 +32,6 @@ from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import StoreUnavailable, Topic
 from nova0.controller.hosts import retry
 from nova0.controller.identity.bootstrap import bootstrap
-from nova0.controller.image import catalogue
 from nova0.controller.volume.operations import migrate
 from nova0.host.disk import file_server, shared_storage
 from nova0.host.guests import lease, records
@@ -46,6 +45,7 @@ from tests import stores
 from tests.api.served import PASSWORD, Cloud, Http
 from tests.local_net import LocalBus, LocalNet
 from tests.operations.client import HOST, Client
+from tests.registered_images import register_file
 from tests.unit.host.lab import kill_host, start_host
 from tests.waiting import wait_until
 
@@ -106,7 +106,7 @@ class World(Client):
     def new_image(self, **properties: str) -> str:
         file = self.controller_dir / "bytes"
         file.write_bytes(bytes(512))
-        return catalogue.register_file(
+        return register_file(
             self.store, self.controller_dir, name="i", path=file, disk_format="raw", properties=properties
         )
 

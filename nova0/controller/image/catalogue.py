@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Any
 
-from nova0.controller.db.base_table import new_id, now
+from nova0.controller.db.base_table import now
 from nova0.controller.db.image_tables import ImageMemberRow, ImageRemovalRow, ImageRow, ImageTaskRow
 from nova0.controller.db.store import Store, Topic, notify
 from nova0.controller.image import storage
@@ -151,44 +150,3 @@ def stage(image_id: str, received: storage.Received) -> bool:
     """As `activate`, for bytes that wait for their import. By its size they count against the quota."""
     staged = ImageRow.update(status="uploading", size=received.size, updated_at=now())
     return bool(staged.where(ImageRow.id == image_id, ImageRow.status.in_(_AWAITING)).execute())
-
-
-def register_file(
-    store: Store,
-    state_dir: Path,
-    *,
-    name: str,
-    path: Path,
-    disk_format: str,
-    container_format: str = "bare",
-    properties: dict[str, Any] | None = None,
-    visibility: str = "public",
-    owner: str | None = None,
-    min_disk_gb: int = 0,
-    min_ram_mb: int = 0,
-) -> str:
-    """Make an active image from a file on this machine; returns its id. Raises as storage.receive does, and OSError."""
-    image_id = new_id()
-
-    def done(received: storage.Received) -> None:
-        def closure() -> None:
-            ImageRow.create(
-                id=image_id,
-                name=name,
-                visibility=visibility,
-                owner=owner,
-                disk_format=disk_format,
-                container_format=container_format,
-                min_disk=min_disk_gb,
-                min_ram=min_ram_mb,
-                properties=properties or {},
-            )
-            activate(image_id, received)
-
-        store.write(closure)
-
-    with open(path, "rb") as file:
-        blocks = iter(lambda: file.read(1024 * 1024), b"")
-        length = path.stat().st_size
-        storage.receive(state_dir, image_id, blocks, length, saving=nullcontext(disk_format), done=done)
-    return image_id

@@ -11,7 +11,7 @@ from nova0.agents.images import ImagesAgent
 
 from nova0.controller.compute import start_permission
 from nova0.controller.db.compute_tables import ActionRow, InstanceRow
-from nova0.controller.image.catalogue import ref, register_file
+from nova0.controller.image.catalogue import ref
 from nova0.controller.scheduler.hosts import claims
 from nova0.host.compute import disk_errors
 from nova0.host.compute.compute_host import ComputeHost
@@ -22,6 +22,7 @@ from nova0.objects.errors import ControllerUnavailable, DriverError, ImageUnusab
 from nova0.objects.states import PowerState, VmState
 from nova0.rpcapi.conductor import ConductorAPI
 from nova0.rpcapi.images import ImagesAPI
+from tests.registered_images import register_file
 from tests.unit.conductor.conftest import Cloud
 from tests.unit.host.lab import kill_host, start_host
 from tests.waiting import wait_until
