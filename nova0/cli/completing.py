@@ -16,6 +16,8 @@ import signal
 from collections.abc import Callable, Iterable
 from typing import Any
 
+from nova0.cli.nouns import NOUNS
+
 WITHIN_S = 1.0  # a shell that waits longer is in the way
 
 
@@ -132,15 +134,7 @@ def _hosts() -> list[str]:
 
 
 KINDS: dict[str, Callable[[], list[str]]] = {
-    "SERVER": _listed("compute", "/servers", "servers"),
-    "FLAVOR": _listed("compute", "/flavors", "flavors"),
-    "NETWORK": _listed("network", "/networks", "networks"),
-    "VOLUME": _listed("block-storage", "/volumes", "volumes"),
-    "BACKUP": _listed("block-storage", "/backups", "backups"),
-    "SNAPSHOT": _listed("block-storage", "/snapshots", "snapshots"),
-    "PROFILE": _listed("nova0", "/profiles", "profiles"),
-    "BALANCER": _listed("load-balancer", "/loadbalancers", "loadbalancers"),
-    "SECRET": _listed("key-manager", "/secrets?limit=100", "secrets"),
+    **{noun.name.upper(): _listed(*noun.collection) for noun in NOUNS if noun.collection},
     "IMAGE": _images,
     "KEY": _keys,
     "HOST": _hosts,

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from nova0.cli import near
+from nova0.cli import near, nouns
 
 Words = tuple[str, ...]
 
-NOUNS = """
-    server snapshot image volume network balancer dns flavor profile share backup backup-plan vpn cert host baremetal
-    agent controller guest cell class operation operator sso sso-rule ldap addon alert firewall secret
-""".split()  # noqa: SIM905
+NOUNS = [noun.name for noun in nouns.NOUNS]
 SYNONYMS = {"create": "add", "add": "create", "delete": "rm", "rm": "delete", "list": "ls"}
 _SERVER_VERBS = "show rename copy start stop restart resize rebuild migrate rescue unrescue shelve unshelve expire"
 _ALIASES = {
@@ -37,24 +34,19 @@ _ALIASES = {
 }
 ALIASES = {tuple(alias.split()): tuple(command.split()) for alias, command in _ALIASES.items()}
 _OTHER_TOOLS = {  # Users of other tools try the words on the right.
-    "alert": ("notification", "notify", "webhook"),
-    "balancer": ("loadbalancer", "load-balancer", "lb"),
+    **{noun.name: noun.other_names for noun in nouns.NOUNS},
     "copy": ("clone",),
     "cp": ("file", "push", "pull", "scp"),
-    "dns": ("zone", "recordset", "record"),
-    "firewall": ("security-group", "secgroup", "security", "sg"),
     "launch": ("create", "add", "boot", "run", "new"),
     "migrate": ("move",),
     "quota": ("limit", "limits"),
     "rename": ("mv",),
     "restart": ("reboot",),
     "rm": ("remove", "del", "terminate"),
-    "server": ("instance", "vm", "container"),
     "set": ("edit", "env"),
     "show": ("info", "inspect", "get"),
     "start": ("resume", "unpause"),
     "stop": ("shutdown", "halt", "poweroff"),
-    "volume": ("storage", "disk"),
 }
 _OPENSTACK_VERBS = ("pause", "suspend", "lock", "unlock")
 

@@ -148,7 +148,11 @@ def _main(argv: list[str] | None) -> int:
                 args = verb_or_name.resolve(args)
             except SystemExit:
                 return EXIT_USAGE
-        return int(args.module.run(args) or 0)
+        result = args.module.run(args)
+        if result is None or isinstance(result, int):
+            return int(result or 0)
+        result.show(getattr(args, "json", False))
+        return int(result.code)
     except Failure as failure:
         if args.debug and failure.__cause__:
             raise

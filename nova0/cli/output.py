@@ -7,9 +7,9 @@ import json
 import os
 import sys
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager, redirect_stdout
-from typing import Any
+from typing import Any, NamedTuple
 
 from nova0.cli import terminal
 from nova0.cli.table import Table, flowing, has_colours, width
@@ -17,25 +17,49 @@ from nova0.cli.table import Table, flowing, has_colours, width
 PIPED_INTERVAL_S = 10.0  # Without a terminal, a long stage is printed again at this interval.
 
 
+class Rows(NamedTuple):
+    """A table, with the arguments of `show_table`."""
+
+    columns: Sequence[str]
+    rows: Sequence[Sequence[Any]]
+    empty: str = ""
+    least: Sequence[str] = ()
+    below: str = ""
+
+
+class Fields(NamedTuple):
+    """The labels and values of one resource."""
+
+    fields: Iterable[tuple[str, Any]]
+
+
+class Result:
+    """The outcome of a command: `value` for --json, and otherwise `parts`.
+
+    A string among the parts is one line. A function prints by itself, so its requests are not made for --json.
+    """
+
+    def __init__(self, value: Any, *parts: str | Rows | Fields | Callable[[], object], code: int = 0) -> None:
+        self.value, self.parts, self.code = value, parts, code
+
+    def show(self, as_json: bool) -> None:
+        if as_json:
+            show_json(self.value)
+            return
+        for part in self.parts:
+            if isinstance(part, Rows):
+                show_table(*part)
+            elif isinstance(part, Fields):
+                show_fields(part.fields)
+            elif isinstance(part, str):
+                say(part)
+            else:
+                part()
+
+
 def show_json(value: Any) -> None:
     """One JSON document on standard output."""
     print(json.dumps(value, indent=2, default=str, ensure_ascii=False))
-
-
-def show_result(args: argparse.Namespace, value: Any, text: str) -> None:
-    """Print the result of a change: the value with --json, and otherwise the text."""
-    if args.json:
-        show_json(value)
-    else:
-        say(text)
-
-
-def show_details(args: argparse.Namespace, value: Any, fields: Iterable[tuple[str, Any]]) -> None:
-    """Print one resource: the value with --json, and otherwise the fields."""
-    if args.json:
-        show_json(value)
-    else:
-        show_fields(fields)
 
 
 def reserved_for_json(args: argparse.Namespace) -> AbstractContextManager[Any]:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from typing import Any, NoReturn
 
 from nova0.cli import grammar, near, terminal
+from nova0.cli.nouns import NOUNS
 from nova0.cli.table import wrapped
 
 OVERVIEW = """usage: nova0 [--config-file FILE] [--debug] [--version] COMMAND ...
@@ -49,40 +50,18 @@ GROUPS = {  # `nova0 help` shows the commands in this order.
     "RPC, agents and keys": "call cast mesh node tunnel",
 }
 ABOUT = {  # verbs that are nothing without a second word
-    "addon": "Manage optional services, such as Heat",
-    "agent": "Inspect the agents of the cluster, or run one",
-    "alert": "Send messages when something fails",
+    **{noun.name: noun.summary for noun in NOUNS if noun.summary},
     "aws": "Configure AWS clients and S3 quotas",
-    "balancer": "Manage load balancers",
-    "baremetal": "Manage bare-metal nodes",
-    "cell": "Link other clouds below this one",
-    "class": "Manage the users and projects of a class",
     "config": "Inspect the configuration",
-    "controller": "Inspect the controllers",
     "db": "Maintain the database",
-    "dns": "Manage DNS zones and records",
-    "firewall": "Manage the security group rules of servers",
-    "guest": "Inspect the guests on this machine",
-    "host": "Manage compute hosts",
-    "image": "Manage images",
-    "ldap": "Use the accounts of an LDAP directory",
     "manage": "Administer the database directly, even with the API stopped",
     "mesh": "Inspect connections between nodes and rotate signing keys",
     "net": "Diagnose network connectivity",
     "node": "Manage bare-metal nodes, or rotate this machine's key",
-    "operation": "Follow or cancel long operations, such as a drain",
-    "operator": "Manage operator keys, which grant access to every host",
-    "profile": "Store options for new servers",
     "schedule": "Analyze scheduling decisions",
-    "secret": "Store passwords, keys and certificates",
-    "server": "Manage servers",
-    "share": "Share host directories and devices with servers",
-    "sso": "Manage identity providers for single sign-on",
-    "sso-rule": "Give roles to the groups of identity providers",
     "standby": "Keep a copy of an SQLite controller on another machine",
     "store": "Reconcile or copy the controller's database",
     "tls": "Manage the API's ACME certificate",
-    "volume": "Manage volumes",
 }
 # A newer flag begins like each of these flags. Their abbreviations still work, down to the one given here.
 KEPT_ABBREVIATIONS = {

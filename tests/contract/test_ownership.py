@@ -236,7 +236,7 @@ def test_the_sample_service_reaches_its_host_and_has_a_command(lab):
 
     id = lab.admin.call("POST", "/notes/v1/notes", {"note": {"title": "shopping", "text": "milk"}})["note"]["id"]
     wait_until(lambda: id in saved_ids() and Daemon.with_argument(lab.host.state / "notes.json").pids())
-    assert lab.controller.run("notes", OS_CLOUD="nova0-admin").stdout == "shopping\n"
+    assert lab.controller.run("notes", OS_CLOUD="nova0-admin").stdout.split() == ["TITLE", "shopping"]
     lab.admin.call("DELETE", f"/notes/v1/notes/{id}")
     wait_until(lambda: id not in saved_ids())
 

@@ -14,7 +14,7 @@ from nova0.cli.backups.destinations import Opener
 from nova0.cli.backups.plans import Plan
 from nova0.cli.failure import Failure
 from nova0.cli.machine import settings
-from nova0.cli.output import say, show_json, show_result
+from nova0.cli.output import Result, say, show_json
 from nova0.objects.backup_plan import Settings
 
 
@@ -44,16 +44,14 @@ def change(args: argparse.Namespace, plan: Plan) -> int:
     return 0
 
 
-def remove(args: argparse.Namespace, plan: Plan) -> int:
+def remove(args: argparse.Namespace, plan: Plan) -> Result:
     with commands.controller(args) as client:
         client.ask("backups.remove", id=plan["id"])
     needs = ", which now need their recovery key," if plan["encrypted"] else ""
-    show_result(
-        args,
+    return Result(
         {"removed": [plan["id"]]},
         f"plan {plan['id'][:8]} is deleted; its backups{needs} are kept: see `nova0 backup list {plan['destination']}`",
     )
-    return 0
 
 
 def _checked(values: dict[str, Any]) -> Settings:

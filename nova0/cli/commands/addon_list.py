@@ -8,6 +8,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, Rows, counted
+
 JSON = True
 
 
@@ -15,18 +17,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """The command has no options of its own."""
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.classes.members import administrator
     from nova0.cli.cluster import addons
-    from nova0.cli.output import counted, show_json, show_table
 
     found = addons.listed(administrator(args, "add-ons"))
-    if args.json:
-        show_json(found)
-    else:
-        rows = [
-            [one["name"], one["version"], one["status"], one["error"] or counted(one["stacks"], "stack")]
-            for one in found
-        ]
-        show_table(["NAME", "VERSION", "STATUS", "DETAIL"], rows, "no add-ons")
-    return 0
+    rows = [
+        [one["name"], one["version"], one["status"], one["error"] or counted(one["stacks"], "stack")] for one in found
+    ]
+    return Result(found, Rows(["NAME", "VERSION", "STATUS", "DETAIL"], rows, "no add-ons"))

@@ -6,6 +6,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Fields, Result
+
 JSON = True
 
 
@@ -13,11 +15,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NAME", choices=["heat"], help="name of the add-on: heat")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.classes.members import administrator
     from nova0.cli.cluster import addons
-    from nova0.cli.output import show_details
 
     [found] = (one for one in addons.listed(administrator(args, "add-ons")) if one["name"] == args.name)
-    show_details(args, found, [(key, str(found[key])) for key in ("name", "version", "status", "error", "stacks")])
-    return 0
+    return Result(found, Fields([(key, str(found[key])) for key in ("name", "version", "status", "error", "stacks")]))

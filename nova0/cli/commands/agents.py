@@ -17,6 +17,8 @@ The node receives no calls for that topic.
 
 import argparse
 
+from nova0.cli.output import Result, Rows, age
+
 JSON = True
 
 
@@ -24,31 +26,23 @@ def configure(parser: argparse.ArgumentParser) -> None:
     pass
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.machine import mesh_door
-    from nova0.cli.output import age, show_json, show_table
 
     with mesh_door.local_node(args) as node:
         members = sorted(node.members(), key=lambda member: member["node"])
-    if args.json:
-        show_json(members)
-        return 0
-    show_table(
-        ["NODE", "STATUS", "ROLES", "TOPICS", "ADDRESS", "VERSION", "SEEN", "DETAIL"],
+    rows = [
         [
-            [
-                member["node"],
-                member["status"],
-                " ".join(member["roles"]),
-                " ".join(member["topics"]),
-                member["address"],
-                member["version"],
-                age(member["beat_age_s"]),
-                member.get("detail") or "",
-            ]
-            for member in members
-        ],
-        least=["ROLES", "VERSION", "TOPICS", "SEEN"],
-        below="DETAIL",
-    )
-    return 0
+            member["node"],
+            member["status"],
+            " ".join(member["roles"]),
+            " ".join(member["topics"]),
+            member["address"],
+            member["version"],
+            age(member["beat_age_s"]),
+            member.get("detail") or "",
+        ]
+        for member in members
+    ]
+    columns = ["NODE", "STATUS", "ROLES", "TOPICS", "ADDRESS", "VERSION", "SEEN", "DETAIL"]
+    return Result(members, Rows(columns, rows, least=["ROLES", "VERSION", "TOPICS", "SEEN"], below="DETAIL"))

@@ -11,6 +11,8 @@ Example:
 import argparse
 from typing import Any
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -23,9 +25,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.surfaces import described, timeouts
-    from nova0.cli.output import show_json
     from nova0.cli.terminal import cell
 
     found = described()
@@ -33,19 +34,22 @@ def run(args: argparse.Namespace) -> int:
         found = {args.topic: found[args.topic]}
     elif args.topic:  # no agent of nova0's own: ask the one that runs
         found = live(args)
-    if args.json:
-        show_json(found)
-        return 0
-    for topic in sorted(found):
-        for method in found[topic]:
-            allow = ", ".join(method["allow"])
-            print(cell(f"{topic}: {method['kind']}  {method['signature']}   [{allow}; {timeouts(method)}]"))
-            units = {**method.get("units", {}), **({"result": unit} if (unit := method.get("returns_unit")) else {})}
-            if units:
-                print(cell(f"    Units: {', '.join(f'{name} in {unit}' for name, unit in units.items())}."))
-            for line in method["doc"].splitlines():
-                print(f"    {line}".rstrip())
-    return 0
+
+    def print_text() -> None:
+        for topic in sorted(found):
+            for method in found[topic]:
+                allow = ", ".join(method["allow"])
+                print(cell(f"{topic}: {method['kind']}  {method['signature']}   [{allow}; {timeouts(method)}]"))
+                units = {
+                    **method.get("units", {}),
+                    **({"result": unit} if (unit := method.get("returns_unit")) else {}),
+                }
+                if units:
+                    print(cell(f"    Units: {', '.join(f'{name} in {unit}' for name, unit in units.items())}."))
+                for line in method["doc"].splitlines():
+                    print(f"    {line}".rstrip())
+
+    return Result(found, print_text)
 
 
 def live(args: argparse.Namespace) -> dict[str, list[dict[str, Any]]]:

@@ -8,6 +8,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, Rows
+
 JSON = True
 
 
@@ -15,13 +17,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("node", nargs="?", metavar="NODE", help="node or host name (default: all nodes that are up)")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     import msgspec
 
     from nova0.cli import terminal
     from nova0.cli.failure import Failure
     from nova0.cli.machine import mesh_door
-    from nova0.cli.output import show_json, show_table
     from nova0.mesh.errors import MeshError
     from nova0.mesh.mesh_api import TaskReport
 
@@ -41,9 +42,6 @@ def run(args: argparse.Namespace) -> int:
             except (MeshError, msgspec.ValidationError) as error:  # one node must not hide the others
                 terminal.complain(f"{name}: {error}")
                 code = 1
-    if args.json:
-        show_json(tasks)
-        return code
     rows = [
         [one["node"], one["name"], f"{one['every_s']:g} s"]
         + (
@@ -53,5 +51,4 @@ def run(args: argparse.Namespace) -> int:
         )
         for one in tasks
     ]
-    show_table(["NODE", "TASK", "INTERVAL", "LAST", "DURATION", "RESULT"], rows)
-    return code
+    return Result(tasks, Rows(["NODE", "TASK", "INTERVAL", "LAST", "DURATION", "RESULT"], rows), code=code)

@@ -12,6 +12,7 @@ Example:
 import argparse
 
 from nova0.cli import number
+from nova0.cli.output import Result
 
 JSON = True
 DEFAULT_HEARTBEAT_S = 60
@@ -34,9 +35,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import alerts
-    from nova0.cli.output import say, show_json
 
     admin = alerts.administrator(args)
     values = {
@@ -46,12 +46,8 @@ def run(args: argparse.Namespace) -> int:
     }
     body = {"alert_destination": {key: value for key, value in values.items() if value is not None}}
     added = admin.ask("POST", "nova0", alerts.PATH, json=body, within_s=alerts.TIMEOUT_S).json()["alert_destination"]
-    if args.json:
-        show_json(added)
-    else:
-        test = "requests it now" if added["heartbeat_s"] else "sends a test message"
-        say(f"added the destination {added['name']}: `nova0 alert test {added['name']}` {test}")
-    return 0
+    test = "requests it now" if added["heartbeat_s"] else "sends a test message"
+    return Result(added, f"added the destination {added['name']}: `nova0 alert test {added['name']}` {test}")
 
 
 def _read_url() -> str:

@@ -9,6 +9,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, Rows
+
 JSON = True
 
 
@@ -16,14 +18,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """The command has no options of its own."""
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import alerts
-    from nova0.cli.output import show_json, show_table
 
     found = alerts.listed(alerts.administrator(args))
-    if args.json:
-        show_json(found)
-        return 0
     rows = [
         [
             one["name"],
@@ -37,5 +35,4 @@ def run(args: argparse.Namespace) -> int:
         for one in found
     ]
     columns = ["NAME", "URL", "SENDS", "STATUS", "QUEUED", "LAST MESSAGE", "ERROR"]
-    show_table(columns, rows, alerts.NONE_YET, least=["URL"], below="ERROR")
-    return 0
+    return Result(found, Rows(columns, rows, alerts.NONE_YET, least=["URL"], below="ERROR"))

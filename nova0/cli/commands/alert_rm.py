@@ -7,6 +7,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, counted
+
 JSON = True
 
 
@@ -14,16 +16,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NAME", help="name or ID of the destination")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import alerts
-    from nova0.cli.output import counted, say, show_json
 
     admin = alerts.administrator(args)
     found = alerts.selected(admin, args.name)[0]
     admin.delete("nova0", f"{alerts.PATH}/{found['id']}")
-    if args.json:
-        show_json(found)
-    else:
-        lost = f", and discarded {counted(found['queued'], 'undelivered message')}" if found["queued"] else ""
-        say(f"removed the destination {found['name']}{lost}")
-    return 0
+    lost = f", and discarded {counted(found['queued'], 'undelivered message')}" if found["queued"] else ""
+    return Result(found, f"removed the destination {found['name']}{lost}")

@@ -6,6 +6,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Fields, Result
+
 JSON = True
 
 
@@ -13,23 +15,17 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NAME", help="name or ID of the destination")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import alerts
-    from nova0.cli.output import show_fields, show_json
 
     found = alerts.selected(alerts.administrator(args), args.name)[0]
-    if args.json:
-        show_json(found)
-        return 0
-    show_fields(
-        [
-            *((key, found[key]) for key in ("name", "id", "url")),
-            ("sends", alerts.kind(found)),
-            ("status", alerts.status(found)),
-            ("error", found["error"]),
-            ("queued messages", found["queued"]),
-            ("last message", found["sent_at"]),
-            ("created", found["created_at"]),
-        ]
-    )
-    return 0
+    fields = [
+        *((key, found[key]) for key in ("name", "id", "url")),
+        ("sends", alerts.kind(found)),
+        ("status", alerts.status(found)),
+        ("error", found["error"]),
+        ("queued messages", found["queued"]),
+        ("last message", found["sent_at"]),
+        ("created", found["created_at"]),
+    ]
+    return Result(found, Fields(fields))

@@ -10,6 +10,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -17,18 +19,17 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """The command has no options of its own."""
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     import shlex
 
     from nova0.cli.cloud import aws
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import show_json
 
     variables = aws.environment(Cloud.of(args))
-    if args.json:
-        show_json(variables)
-        return 0
-    print("unset", *aws.CONFLICTING)
-    for name, value in variables.items():
-        print(f"export {name}={shlex.quote(value)}")
-    return 0
+
+    def print_text() -> None:
+        print("unset", *aws.CONFLICTING)
+        for name, value in variables.items():
+            print(f"export {name}={shlex.quote(value)}")
+
+    return Result(variables, print_text)

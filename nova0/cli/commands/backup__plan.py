@@ -14,6 +14,8 @@ Example:
 import argparse
 from typing import Any
 
+from nova0.cli.output import Result, show_table
+
 JSON = True
 MAX_NAMES = 20
 
@@ -22,7 +24,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--all", action="store_true", help="show the plans of all projects (admin only)")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     import sys
     from contextlib import suppress
 
@@ -31,26 +33,25 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud import workflows
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
-    from nova0.cli.output import show_json, show_table
 
     cloud = workflows.connect(args) if args.all else Cloud.of(args)
     own, whole = cloud.get("nova0", "/backup-plans", all_projects=args.all)["backup_plans"], plans.of_cloud(args)[1]
-    if args.json:
-        show_json(own + whole)
-        return 0
-    if own or whole:
-        rows = [*(_cloud_row(plan, args.all) for plan in whole), *_project_rows(cloud, own, args.all)]
-        columns = ["PLAN", *(["PROJECT"] if args.all else []), "TARGET", "PERIOD", "KEEP", "LAST", "ERROR"]
-        show_table(columns, rows, below="ERROR")
-    else:
-        print("no backup plans: create one with `nova0 backup-plan add SERVER`, or with `--all --to DESTINATION`")
-    with suppress(Failure):  # The controller may be of an earlier release.
-        if bare := [
-            one["name"] for one in cloud.get("nova0", "/unprotected-servers", all_projects=args.all)["servers"]
-        ]:
-            more = f" and {len(bare) - MAX_NAMES} more" * (len(bare) > MAX_NAMES)
-            print(terminal.cell(f"no plan protects {', '.join(bare[:MAX_NAMES])}{more}"), file=sys.stderr)
-    return 0
+
+    def print_text() -> None:
+        if own or whole:
+            rows = [*(_cloud_row(plan, args.all) for plan in whole), *_project_rows(cloud, own, args.all)]
+            columns = ["PLAN", *(["PROJECT"] if args.all else []), "TARGET", "PERIOD", "KEEP", "LAST", "ERROR"]
+            show_table(columns, rows, below="ERROR")
+        else:
+            print("no backup plans: create one with `nova0 backup-plan add SERVER`, or with `--all --to DESTINATION`")
+        with suppress(Failure):  # The controller may be of an earlier release.
+            if bare := [
+                one["name"] for one in cloud.get("nova0", "/unprotected-servers", all_projects=args.all)["servers"]
+            ]:
+                more = f" and {len(bare) - MAX_NAMES} more" * (len(bare) > MAX_NAMES)
+                print(terminal.cell(f"no plan protects {', '.join(bare[:MAX_NAMES])}{more}"), file=sys.stderr)
+
+    return Result(own + whole, print_text)
 
 
 def _cloud_row(plan: dict[str, Any], with_project: bool) -> list[Any]:

@@ -7,6 +7,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -14,9 +16,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("plan", metavar="PLAN", help="plan ID, as shown by `nova0 backup-plan`")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result | int:
     from nova0.cli.backups import plans
-    from nova0.cli.output import show_result
 
     cloud, plan = plans.find(args)
     if plans.is_for_cloud(plan):
@@ -25,10 +26,8 @@ def run(args: argparse.Namespace) -> int:
         return cloud_plans.remove(args, plan)
     cloud.delete("nova0", f"/backup-plans/{plan['id']}")
     where = "volume backups" if plan["makes"] == "backup" else "volume list --snapshots"
-    show_result(
-        args,
+    return Result(
         {"removed": [plan["id"]]},
         f"plan {plan['id'][:8]} is deleted; its backups are kept: see `nova0 "
         f"{where if plan['volume_id'] else 'image list'}`",
     )
-    return 0

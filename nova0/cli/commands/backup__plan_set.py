@@ -11,6 +11,7 @@ import argparse
 
 from nova0.cli import number
 from nova0.cli.backups import plan_options
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -26,9 +27,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
     plan_options.add(parser)
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result | int:
     from nova0.cli.backups import plans
-    from nova0.cli.output import say, show_json
 
     cloud, plan = plans.find(args)
     if plans.is_for_cloud(plan):
@@ -38,8 +38,4 @@ def run(args: argparse.Namespace) -> int:
     given = {"period": args.period, "rotation": args.keep} | plan_options.project_schedule(args, bool(plan.get("time")))
     body = {"backup_plan": {name: value for name, value in given.items() if value}}
     plan = cloud.ask("PATCH", "nova0", f"/backup-plans/{plan['id']}", json=body).json()["backup_plan"]
-    if args.json:
-        show_json(plan)
-    else:
-        say(f"plan {plan['id'][:8]}: {plans.when(plan)}, {plans.kept(plan)} are kept")
-    return 0
+    return Result(plan, f"plan {plan['id'][:8]}: {plans.when(plan)}, {plans.kept(plan)} are kept")

@@ -8,6 +8,7 @@ Example:
 import argparse
 
 from nova0.cli.backups import options
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -19,16 +20,14 @@ def configure(parser: argparse.ArgumentParser) -> None:
     options.add_key_file(parser)
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli import asking
     from nova0.cli.backups import maintenance
     from nova0.cli.backups.destinations import Opener
-    from nova0.cli.output import show_result
 
     repository = Opener(args, args.file).open()
     name = repository.up_to(args.name)[0]
     asking.confirm(f"Delete backup {name} from {repository.path}?", args.yes)
     freed = maintenance.remove(repository, name)
     space = "; its blocks stay until no other manifest is damaged" if freed is None else f", {freed / 1e6:.1f} MB"
-    show_result(args, {"removed": [name], "freed_bytes": freed}, f"deleted backup {name}{space}")
-    return 0
+    return Result({"removed": [name], "freed_bytes": freed}, f"deleted backup {name}{space}")

@@ -10,6 +10,9 @@ Example:
 """
 
 import argparse
+from functools import partial
+
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -19,23 +22,15 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> int:
-    from nova0.cli.asking import confirm
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import balancers
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.failure import Failure
-    from nova0.cli.output import say, show_json
+    from nova0.cli.deleting import delete_named
 
     cloud = Cloud.of(args)
-    try:
-        names = {one["id"]: balancers.name_of(one) for one in (balancers.find(cloud, name) for name in args.name)}
-    except Failure as failure:
-        raise Failure(f"{failure.message}; nothing was deleted") from failure
-    confirm(f"Delete the load balancer{'s' if len(names) > 1 else ''} {', '.join(names.values())}?", args.yes)
-    for id, name in names.items():
-        cloud.delete(balancers.SERVICE, f"/loadbalancers/{id}?cascade=true")
-        if not args.json:
-            say(f"{name} is deleted")
-    if args.json:
-        show_json({"removed": list(names)})
-    return 0
+    return delete_named(
+        args,
+        partial(balancers.find, cloud),
+        lambda id: cloud.delete(balancers.SERVICE, f"/loadbalancers/{id}?cascade=true"),
+        "Delete the load balancer{s} {names}?",
+    )

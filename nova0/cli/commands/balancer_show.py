@@ -9,6 +9,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Fields, Result, Rows
+
 JSON = True
 
 
@@ -16,17 +18,13 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="BALANCER", help="load balancer name or ID")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import balancers
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import show_fields, show_json, show_table
     from nova0.cli.servers import host_view
 
     cloud = Cloud.of(args)
     balancer = balancers.read(host_view.with_host_names(cloud), balancers.find(cloud, args.name)["id"])
-    if args.json:
-        show_json(balancer)
-        return 0
     fields = [
         *((key, balancer[key]) for key in ("name", "id")),
         ("status", balancer["provisioning_status"]),
@@ -42,7 +40,6 @@ def run(args: argparse.Namespace) -> int:
         ("request errors", balancer["stats"]["request_errors"]),
         ("created", balancer["created_at"]),
     ]
-    show_fields(fields)
     rows = []
     for member in balancer["members"]:
         ports = balancers.ports_of(
@@ -57,6 +54,10 @@ def run(args: argparse.Namespace) -> int:
                 member["operating_status"],
             ]
         )
-    print()
-    show_table(["MEMBER", "ADDRESS", "PORT", "LISTENER", "HEALTH"], sorted(rows), empty="no members")
-    return 0
+    cells = sorted(rows)
+    return Result(
+        balancer,
+        Fields(fields),
+        "",
+        Rows(["MEMBER", "ADDRESS", "PORT", "LISTENER", "HEALTH"], cells, empty="no members"),
+    )

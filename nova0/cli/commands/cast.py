@@ -6,6 +6,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -15,17 +17,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("arguments", nargs="*", metavar="key=value", help="method arguments")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.machine import mesh_door
-    from nova0.cli.output import show_json
 
     agent = mesh_door.agent_name(args.agent)
     values = mesh_door.arguments(args.arguments)
     with mesh_door.local_node(args) as node:
         values |= mesh_door.declared_strings(node, agent, args.method, args.arguments)
         node.cast(agent, args.method, values)
-    if args.json:
-        show_json({"sent": args.method, "to": agent})
-    else:
-        print(f"sent {args.method} to {args.agent}")
-    return 0
+    return Result({"sent": args.method, "to": agent}, f"sent {args.method} to {args.agent}")

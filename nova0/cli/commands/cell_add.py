@@ -10,6 +10,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, counted
+
 JSON = True
 
 
@@ -21,17 +23,14 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import cells
-    from nova0.cli.output import counted, say, show_json
 
     cloud = cells.administrator(args)
     wanted = {"name": args.name, "token": cells.read_token(args.token_file)} | ({"url": args.url} if args.url else {})
     cell = cloud.post("nova0", "/cells", {"cell": wanted})["cell"]
     cells.write_regions(cloud)
-    if args.json:
-        show_json(cell)
-    else:
-        hosts = counted(cell["hosts"], "host")
-        say(f"added the cell {args.name} with {hosts}: `nova0 launch --cell {args.name}` creates a server there")
-    return 0
+    hosts = counted(cell["hosts"], "host")
+    return Result(
+        cell, f"added the cell {args.name} with {hosts}: `nova0 launch --cell {args.name}` creates a server there"
+    )

@@ -7,6 +7,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -14,10 +16,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NAME", help="name of the cell")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import cells
-    from nova0.cli.output import show_result
 
     cells.update(args, enabled=False)
-    show_result(args, {"name": args.name, "enabled": False}, f"{args.name} gets no new servers")
-    return 0
+    return Result({"name": args.name, "enabled": False}, f"{args.name} gets no new servers")

@@ -13,6 +13,8 @@ Example:
 import argparse
 import os
 
+from nova0.cli.output import Result, age, say, show_table
+
 JSON = True
 
 
@@ -20,34 +22,33 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """The command has no options of its own."""
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import age, say, show_json, show_table
     from nova0.cli.servers import host_view
 
     cloud = Cloud.of(args)
     found = (cloud if os.environ.get("OS_CLOUD") else host_view.with_host_names(cloud)).get("nova0", "/cells")
-    if args.json:
-        show_json(found)
-        return 0
-    rows = [
-        [
-            site["name"],
-            site["state"],
-            site["status"],
-            site.get("servers", "-"),
-            site.get("hosts", "-"),
-            f"{site['free_memory_mb'] / 1024:.1f} GiB" if "free_memory_mb" in site else "-",
-            site.get("url", "-"),
+
+    def print_text() -> None:
+        rows = [
+            [
+                site["name"],
+                site["state"],
+                site["status"],
+                site.get("servers", "-"),
+                site.get("hosts", "-"),
+                f"{site['free_memory_mb'] / 1024:.1f} GiB" if "free_memory_mb" in site else "-",
+                site.get("url", "-"),
+            ]
+            for cell in found["cells"]
+            for site in (cell, *cell["sites"])
         ]
-        for cell in found["cells"]
-        for site in (cell, *cell["sites"])
-    ]
-    columns = ["CELL", "LINK", "STATUS", "SERVERS", "HOSTS", "FREE MEMORY", "ADDRESS"]
-    show_table(columns, rows, empty="no cells: add one with `nova0 cell add`", least=["ADDRESS", "FREE MEMORY"])
-    for cell in found["cells"]:
-        if cell.get("error"):
-            say(f"{cell['name']}: unreachable for {age(host_view.age_s(cell['since']))}: {cell['error']}")
-    if parent := found["parent"]:
-        say(f"this cloud is the cell {parent['cell_name']} of a parent; `nova0 cell revoke` ends that link")
-    return 0
+        columns = ["CELL", "LINK", "STATUS", "SERVERS", "HOSTS", "FREE MEMORY", "ADDRESS"]
+        show_table(columns, rows, empty="no cells: add one with `nova0 cell add`", least=["ADDRESS", "FREE MEMORY"])
+        for cell in found["cells"]:
+            if cell.get("error"):
+                say(f"{cell['name']}: unreachable for {age(host_view.age_s(cell['since']))}: {cell['error']}")
+        if parent := found["parent"]:
+            say(f"this cloud is the cell {parent['cell_name']} of a parent; `nova0 cell revoke` ends that link")
+
+    return Result(found, print_text)

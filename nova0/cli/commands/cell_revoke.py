@@ -10,6 +10,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -17,10 +19,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """The command has no options of its own."""
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import cells
-    from nova0.cli.output import show_result
 
     cells.administrator(args).delete("nova0", "/cell-parent")
-    show_result(args, {"revoked": ["parent"]}, "the parent no longer has access to this cloud")
-    return 0
+    return Result({"revoked": ["parent"]}, "the parent no longer has access to this cloud")

@@ -9,6 +9,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -17,12 +19,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--force", action="store_true", help="forget its servers here, and leave them running there")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import cells
-    from nova0.cli.output import show_result
 
     cloud = cells.administrator(args)
     cloud.ask("DELETE", "nova0", cells.path_of(args.name), params={"force": str(args.force).lower()})
     cells.write_regions(cloud)
-    show_result(args, {"removed": [args.name]}, f"removed the cell {args.name}")
-    return 0
+    return Result({"removed": [args.name]}, f"removed the cell {args.name}")

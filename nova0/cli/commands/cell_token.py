@@ -9,6 +9,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -16,15 +18,14 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """The command has no options of its own."""
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli import terminal
     from nova0.cli.cloud import cells
-    from nova0.cli.output import show_json
 
     created = cells.administrator(args).post("nova0", "/cell-tokens", None)["cell_token"]
-    if args.json:
-        show_json(created)
-    else:
+
+    def print_text() -> None:
         print(created["token"])
         terminal.complain("Within an hour, give this token to `nova0 cell add NAME` on the parent.")
-    return 0
+
+    return Result(created, print_text)

@@ -11,6 +11,7 @@ Example:
 import argparse
 
 from nova0.cli import number
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -22,12 +23,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import cells
-    from nova0.cli.output import show_result
 
     cells.update(args, weight_offset=args.offset)
-    show_result(
-        args, {"name": args.name, "weight_offset": args.offset}, f"{args.name} has the weight offset {args.offset:g}"
+    return Result(
+        {"name": args.name, "weight_offset": args.offset}, f"{args.name} has the weight offset {args.offset:g}"
     )
-    return 0

@@ -8,6 +8,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, Rows
+
 JSON = True
 
 
@@ -15,17 +17,13 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """The command has no options of its own."""
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import show_json, show_table
 
     found = Cloud.of(args).get("nova0", "/certificates")["certificates"]
-    if args.json:
-        show_json(found)
-        return 0
     rows = [
         [one["serial"], one["user_id"], one["expires_at"][:10], "revoked" if one["revoked_at"] else "valid"]
         for one in found
     ]
-    show_table(["SERIAL", "USER", "EXPIRES", "STATE"], rows, empty="no certificates: add one with `nova0 cert issue`")
-    return 0
+    empty = "no certificates: add one with `nova0 cert issue`"
+    return Result(found, Rows(["SERIAL", "USER", "EXPIRES", "STATE"], rows, empty=empty))

@@ -10,6 +10,8 @@ Example:
 import argparse
 from pathlib import Path
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -17,10 +19,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("file", metavar="FILE", type=Path, help="new file for the certificate and its key")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
-    from nova0.cli.output import say, show_json
     from nova0.system import atomic_file
 
     if args.file.exists():
@@ -28,8 +29,4 @@ def run(args: argparse.Namespace) -> int:
     with atomic_file.writing(args.file) as file:  # The file is opened first, so that a bad path issues nothing.
         issued = Cloud.of(args).post("nova0", "/certificates", None)["certificate"]
         file.write((issued.pop("data") + issued.pop("private_key")).encode())
-    if args.json:
-        show_json(issued)
-    else:
-        say(f"wrote {args.file}, with the serial number {issued['serial']}")
-    return 0
+    return Result(issued, f"wrote {args.file}, with the serial number {issued['serial']}")

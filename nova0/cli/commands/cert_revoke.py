@@ -7,6 +7,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -14,12 +16,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("serial", metavar="SERIAL", help="serial number in hex, as `nova0 cert` or openssl prints it")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from urllib.parse import quote
 
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import show_result
 
     Cloud.of(args).delete("nova0", f"/certificates/{quote(args.serial, safe='')}")
-    show_result(args, {"revoked": [args.serial]}, f"revoked the certificate {args.serial}")
-    return 0
+    return Result({"revoked": [args.serial]}, f"revoked the certificate {args.serial}")

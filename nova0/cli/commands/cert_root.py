@@ -8,6 +8,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -15,13 +17,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """The command has no options of its own."""
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import show_json
 
     root = Cloud.of(args).get("nova0", "/certificates/root")
-    if args.json:
-        show_json(root)
-    else:
-        print(root["certificate"], end="")
-    return 0
+    return Result(root, lambda: print(root["certificate"], end=""))

@@ -21,6 +21,7 @@ from pathlib import Path
 
 from nova0.cli import number
 from nova0.cli.classes import group_class
+from nova0.cli.output import Result, say, show_table
 
 JSON = True
 
@@ -48,7 +49,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     group_class.configure(parser)
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result | int:
     import sys
 
     from nova0.cli import terminal
@@ -56,7 +57,6 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.classes import class_list, credentials, members
     from nova0.cli.cloud import workflows
     from nova0.cli.failure import Failure
-    from nova0.cli.output import say, show_json, show_table
 
     if args.group is not None:
         if args.out or args.encoding or args.user_column or args.dry_run:
@@ -106,11 +106,12 @@ def run(args: argparse.Namespace) -> int:
             raise Failure(f"cannot write the login files: {error}. Nothing was created") from error
         body = {"name": name, "students": [vars(one) for one in students]}
         workflows.wait(admin, workflows.start(admin, "create-class", body), quiet=args.json)
-    if args.json:
-        show_json([{key: value for key, value in row.items() if key != "password"} for row in rows])
-    elif not args.dry_run:
-        counts = (
-            f"{len(rows)} users ({sum(row['new'] for row in rows)} new) in {len({one.project for one in students})}"
-        )
-        say(f"class {name}: {counts} projects; give each user their credentials directory from {folder}/")
-    return 0
+
+    def print_text() -> None:
+        if not args.dry_run:
+            counts = (
+                f"{len(rows)} users ({sum(row['new'] for row in rows)} new) in {len({one.project for one in students})}"
+            )
+            say(f"class {name}: {counts} projects; give each user their credentials directory from {folder}/")
+
+    return Result([{key: value for key, value in row.items() if key != "password"} for row in rows], print_text)

@@ -11,6 +11,7 @@ Example:
 import argparse
 
 from nova0.cli import number
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -20,16 +21,14 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("when", type=number.expiry, metavar="WHEN", help="90m, 12h, 30d, 2027-03-31, now or never")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.classes import members
-    from nova0.cli.output import say, show_json
 
     admin = members.administrator(args)
     found = members.Members.everybody(admin).of(args.name)
     found.expire(admin, args.when)
-    if args.json:
-        show_json({"users": sorted(found.users), "projects": sorted(found.projects), "expires_at": args.when or None})
-    else:
-        then = f"expire at {args.when}" if args.when else "do not expire"
-        say(f"class {args.name}: {len(found.users)} users and {len(found.projects)} projects {then}")
-    return 0
+    then = f"expire at {args.when}" if args.when else "do not expire"
+    return Result(
+        {"users": sorted(found.users), "projects": sorted(found.projects), "expires_at": args.when or None},
+        f"class {args.name}: {len(found.users)} users and {len(found.projects)} projects {then}",
+    )

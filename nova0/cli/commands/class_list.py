@@ -8,6 +8,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, Rows
+
 JSON = True
 
 
@@ -15,11 +17,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", nargs="?", metavar="CLASS", help="class name (default: all classes)")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from collections import Counter
 
     from nova0.cli.classes import members
-    from nova0.cli.output import show_json, show_table
     from nova0.controller.auth import expiry as times
 
     admin = members.administrator(args)
@@ -44,11 +45,6 @@ def run(args: argparse.Namespace) -> int:
             }
             for user, id, one in sorted(users, key=lambda row: row[0])
         ]
-    if args.json:
-        show_json(rows)
-    else:
-        cells = [["-" if value is None else value for value in row.values()] for row in rows]
-        show_table(
-            ["CLASS", "USER", "PROJECT", "SERVERS", "EXPIRES"], cells, "no classes: create one with `nova0 class add`"
-        )
-    return 0
+    cells = [["-" if value is None else value for value in row.values()] for row in rows]
+    empty = "no classes: create one with `nova0 class add`"
+    return Result(rows, Rows(["CLASS", "USER", "PROJECT", "SERVERS", "EXPIRES"], cells, empty))

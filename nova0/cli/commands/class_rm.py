@@ -11,6 +11,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -19,12 +21,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.asking import confirm
     from nova0.cli.classes import members
     from nova0.cli.cloud import workflows
     from nova0.cli.failure import Failure
-    from nova0.cli.output import say, show_json
     from nova0.objects.fields import one_line
 
     admin = members.administrator(args)
@@ -37,8 +38,7 @@ def run(args: argparse.Namespace) -> int:
     listed = ", ".join(f"{number} {one_line(kind)}" for kind, number in counts.items() if number)
     confirm(f"Permanently delete class {args.name}: {listed}?", args.yes)
     workflows.wait(admin, workflows.start(admin, "purge", {"class": args.name}), quiet=args.json)
-    if args.json:
-        show_json({"removed": {kind.lower().replace(" ", "_"): number for kind, number in counts.items()}})
-    else:
-        say(f"class {args.name} is deleted")
-    return 0
+    return Result(
+        {"removed": {kind.lower().replace(" ", "_"): number for kind, number in counts.items()}},
+        f"class {args.name} is deleted",
+    )

@@ -18,6 +18,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, show_json
+
 JSON = True
 
 
@@ -28,7 +30,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--region", metavar="CELL", help="with --kubernetes: the cell that has the nodes")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result | int:
     import ipaddress
     import sys
     from urllib.parse import urlsplit
@@ -37,7 +39,6 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.failure import Failure
     from nova0.cli.machine import processes, settings
     from nova0.cli.machine.person import caller
-    from nova0.cli.output import show_json
 
     if args.kubernetes and args.with_key:
         raise Failure("--with-key cannot be combined with --kubernetes", code=2)
@@ -65,11 +66,9 @@ def run(args: argparse.Namespace) -> int:
         print(f"nova0: {problem}", file=sys.stderr)  # Released scripts pass the line to a local user without --local.
     key = ssh_key.export(ssh_key.path_of(caller(), state_path)) if args.with_key else ""
     credentials = client_entry.made(state_path, facts["api_url"], key)
-    if args.json:
-        show_json({"api_url": facts["api_url"], "credentials": credentials})
-    else:
-        print(f"nova0 client add <<< {credentials}")
-    return 0
+    return Result(
+        {"api_url": facts["api_url"], "credentials": credentials}, lambda: print(f"nova0 client add <<< {credentials}")
+    )
 
 
 def _print_cloud_conf(args: argparse.Namespace) -> int:
@@ -77,7 +76,6 @@ def _print_cloud_conf(args: argparse.Namespace) -> int:
 
     from nova0.cli.cloud import kubernetes
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import show_json
 
     text, notes = kubernetes.configuration(Cloud.of(args), args.region, allows_loopback=args.local)
     if args.json:

@@ -26,7 +26,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.machine import settings
     from nova0.cli.machine.person import caller
-    from nova0.cli.output import show_result
+    from nova0.cli.output import Result
 
     entry, person = client_entry.read(), caller()
     path = clouds.path_of(person, settings.state_path(args))
@@ -38,10 +38,9 @@ def run(args: argparse.Namespace) -> int:
         own = ssh_key.path_of(person, settings.state_path(args))
         ssh_key.store_shared(ssh_key.shared_path(own, cloud.entry["auth"]["auth_url"]), entry.ssh_key, person)
     how = "`nova0 ps`" if args.name == "nova0" else f"`OS_CLOUD={shlex.quote(args.name)} nova0 ps`"
-    show_result(
-        args,
+    Result(
         {"name": args.name, "url": entry.url, "path": path},
         f"added the cloud {args.name} ({entry.url}) to {path}: try {how}",
-    )
+    ).show(args.json)  # The entry stays even if the sign-in fails.
     cloud.sign_in()
     return 0

@@ -12,6 +12,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, say, show_table
+
 JSON = True
 
 
@@ -19,26 +21,26 @@ def configure(parser: argparse.ArgumentParser) -> None:
     pass
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     import msgspec
 
     from nova0.cli.cluster import controllers
-    from nova0.cli.output import say, show_json, show_table
 
     status = controllers.status(args)
-    if args.json:
-        show_json(
-            {"controllers": msgspec.to_builtins(status.controllers), "epoch": status.epoch, "error": status.error}
+
+    def print_text() -> None:
+        show_table(
+            ["HOST", "ROLE", "STATE", "VERSION", "SCHEMA"],
+            [[one.host, one.role, one.state, one.version, str(one.schema)] for one in status.controllers],
+            empty="this cloud has a single controller: docs/how-to/failover.md explains how to add more",
         )
-        return 0
-    show_table(
-        ["HOST", "ROLE", "STATE", "VERSION", "SCHEMA"],
-        [[one.host, one.role, one.state, one.version, str(one.schema)] for one in status.controllers],
-        empty="this cloud has a single controller: docs/how-to/failover.md explains how to add more",
+        for one in status.controllers:
+            if not one.complete:
+                say(f"{one.host} may lack data files, so the other controllers are preferred as the next leader")
+        if status.error:
+            say(status.error)
+
+    return Result(
+        {"controllers": msgspec.to_builtins(status.controllers), "epoch": status.epoch, "error": status.error},
+        print_text,
     )
-    for one in status.controllers:
-        if not one.complete:
-            say(f"{one.host} may lack data files, so the other controllers are preferred as the next leader")
-    if status.error:
-        say(status.error)
-    return 0

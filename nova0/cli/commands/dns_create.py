@@ -10,6 +10,7 @@ Example:
 import argparse
 
 from nova0.cli import number
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -22,18 +23,13 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import dns_zones
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import say, show_json
 
     cloud, name = Cloud.of(args), dns_zones.qualified(args.zone)
     zone = cloud.post(
         "dns", "/zones", {"name": name, "email": args.email or f"hostmaster@{name[:-1]}", "ttl": args.ttl}
     )
     zone = dns_zones.with_addresses(cloud, dns_zones.wait(cloud, zone["id"]))
-    if args.json:
-        show_json(zone)
-    else:
-        say(dns_zones.summary(zone))
-    return 0
+    return Result(zone, dns_zones.summary(zone))

@@ -8,6 +8,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -16,19 +18,14 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.asking import confirm
     from nova0.cli.cloud import dns_zones
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import say, show_json
 
     cloud = Cloud.of(args)
     zone = dns_zones.find(cloud, args.zone)
     others = ", including those of other projects" if zone["shared"] else ""
     confirm(f"Delete the zone {zone['name'][:-1]} with all its records{others}?", args.yes)
     cloud.ask("DELETE", "dns", f"/zones/{zone['id']}", headers={"X-Designate-Delete-Shares": str(zone["shared"])})
-    if args.json:
-        show_json({"removed": [zone["id"]]})
-    else:
-        say(f"{zone['name'][:-1]} is deleted")
-    return 0
+    return Result({"removed": [zone["id"]]}, f"{zone['name'][:-1]} is deleted")

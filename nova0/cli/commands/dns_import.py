@@ -12,6 +12,8 @@ import argparse
 import sys
 from pathlib import Path
 
+from nova0.cli.output import Result
+
 JSON = True
 MAX_BYTES, TIMEOUT_S = 8 << 20, 300
 
@@ -21,11 +23,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--zone", metavar="ZONE", help="name of the zone, if the file has no $ORIGIN")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import dns_zones
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
-    from nova0.cli.output import say, show_json
 
     try:
         with args.file.open("rb") as file:
@@ -50,8 +51,4 @@ def run(args: argparse.Namespace) -> int:
     for warning in (warnings := task["message"].split(" Warning: ")[1:]):
         print(f"warning: {warning}", file=sys.stderr)
     zone = dns_zones.with_addresses(cloud, dns_zones.wait(cloud, task["zone_id"]))
-    if args.json:
-        show_json(zone | {"warnings": warnings})
-    else:
-        say(dns_zones.summary(zone))
-    return 0
+    return Result(zone | {"warnings": warnings}, dns_zones.summary(zone))

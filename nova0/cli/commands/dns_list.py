@@ -8,6 +8,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, Rows
+
 JSON = True
 
 
@@ -15,24 +17,20 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """The command has no options of its own."""
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import dns_zones
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import show_json, show_table
 
     cloud = Cloud.of(args)
     zones = dns_zones.listed(cloud, "/zones", sort_key="name")
-    if args.json:
-        show_json(zones)
-    else:
-        rows = [
-            [
-                one["name"][:-1],
-                one["status"],
-                one["ttl"],
-                "owner" if one["project_id"] == cloud.project_id else "shared",
-            ]
-            for one in zones
+    rows = [
+        [
+            one["name"][:-1],
+            one["status"],
+            one["ttl"],
+            "owner" if one["project_id"] == cloud.project_id else "shared",
         ]
-        show_table(["ZONE", "STATUS", "TTL", "ACCESS"], rows, "no zones: create one with `nova0 dns create ZONE`")
-    return 0
+        for one in zones
+    ]
+    empty = "no zones: create one with `nova0 dns create ZONE`"
+    return Result(zones, Rows(["ZONE", "STATUS", "TTL", "ACCESS"], rows, empty))

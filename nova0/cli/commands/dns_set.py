@@ -11,6 +11,7 @@ Example:
 import argparse
 
 from nova0.cli import number
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -24,10 +25,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import dns_zones
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import say, show_json
 
     cloud = Cloud.of(args)
     zone, old = dns_zones.locate(cloud, args.name, args.type)
@@ -42,11 +42,8 @@ def run(args: argparse.Namespace) -> int:
     saved = dns_zones.wait(
         cloud, zone["id"], cloud.ask("PUT" if old else "POST", "dns", path, json=wanted).json()["id"]
     )
-    if args.json:
-        show_json(saved)
-    else:
-        say(
-            f"{args.name} {args.type} is {', '.join(saved['records'])}"
-            + (f" (was {', '.join(old['records'])})" if old else "")
-        )
-    return 0
+    return Result(
+        saved,
+        f"{args.name} {args.type} is {', '.join(saved['records'])}"
+        + (f" (was {', '.join(old['records'])})" if old else ""),
+    )

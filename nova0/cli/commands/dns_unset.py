@@ -7,6 +7,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -15,11 +17,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("type", type=str.upper, metavar="TYPE", help="record type, such as A, AAAA, CNAME, MX or TXT")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import dns_zones
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
-    from nova0.cli.output import say, show_json
 
     cloud = Cloud.of(args)
     zone, old = dns_zones.locate(cloud, args.name, args.type)
@@ -27,8 +28,4 @@ def run(args: argparse.Namespace) -> int:
         raise Failure(f"{args.name} has no {args.type} record: see `nova0 dns show {zone['name'][:-1]}`")
     cloud.delete("dns", f"/zones/{zone['id']}/recordsets/{old['id']}")
     dns_zones.wait(cloud, zone["id"])
-    if args.json:
-        show_json({"removed": [old["id"]]})
-    else:
-        say(f"deleted {args.name} {args.type} {', '.join(old['records'])}")
-    return 0
+    return Result({"removed": [old["id"]]}, f"deleted {args.name} {args.type} {', '.join(old['records'])}")

@@ -7,6 +7,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -14,14 +16,13 @@ def configure(parser: argparse.ArgumentParser) -> None:
     pass
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     import os
     import shutil
     import sys
 
     from nova0.cli.failure import Failure
     from nova0.cli.machine import role, settings, unit
-    from nova0.cli.output import show_result
 
     if not unit.runs_systemd():
         raise Failure("systemd is not running: configure this machine's init system to run `nova0 up` at boot")
@@ -32,9 +33,7 @@ def run(args: argparse.Namespace) -> int:
         raise Failure("this machine has no role yet: run `nova0 up` or `nova0 join -` first")
     program = os.path.abspath(sys.argv[0]) if os.path.exists(sys.argv[0]) else shutil.which("nova0") or "nova0"
     unit.enable(program)
-    show_result(
-        args,
+    return Result(
         {"unit": unit.PATH.name, "roles": stored.runs},
         f"{unit.PATH.name} is enabled: this machine resumes as {' and '.join(stored.runs)} after a reboot",
     )
-    return 0

@@ -21,6 +21,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, age, show_json, show_table
+
 JSON = True
 
 
@@ -37,12 +39,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--force", action="store_true", help="allow evicting the only running controller")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result | int:
     from nova0.cli.asking import confirm
     from nova0.cli.cluster import authority
     from nova0.cli.failure import Failure
     from nova0.cli.machine import mesh_door
-    from nova0.cli.output import age, show_json, show_table
 
     if args.list:
         import time
@@ -69,15 +70,16 @@ def run(args: argparse.Namespace) -> int:
             raise Failure(f"{args.host} is the only controller that is up: join another first, or use --force")
         confirm(f"Permanently evict {args.host} from the cluster?", args.yes)
         rows = node.ask("evict", tombstone=signer.tombstone(found, args.host, args.reason))
-    if args.json:
-        show_json(rows)
-    elif not rows:
-        print(f"{args.host} is already evicted")
-    elif "/" in args.host:
-        print(f"{args.host} is evicted")
-    else:
-        print(
-            f"{args.host} is evicted. Its servers may still be running: power it off, then run `nova0 fence "
-            f"{args.host}`"
-        )
-    return 0
+
+    def print_text() -> None:
+        if not rows:
+            print(f"{args.host} is already evicted")
+        elif "/" in args.host:
+            print(f"{args.host} is evicted")
+        else:
+            print(
+                f"{args.host} is evicted. Its servers may still be running: power it off, then run `nova0 fence "
+                f"{args.host}`"
+            )
+
+    return Result(rows, print_text)

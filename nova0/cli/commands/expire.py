@@ -11,6 +11,7 @@ Example:
 import argparse
 
 from nova0.cli import number
+from nova0.cli.output import Result, say
 
 JSON = True
 
@@ -20,11 +21,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("when", type=number.expiry, metavar="WHEN", help="90m, 12h, 30d, 2027-03-31, now or never")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from contextlib import suppress
 
     from nova0.cli.cloud.cloud import Cloud, NotFound
-    from nova0.cli.output import say, show_json
     from nova0.cli.servers import servers
     from nova0.controller.auth.expiry import EXPIRES_AT
 
@@ -36,10 +36,11 @@ def run(args: argparse.Namespace) -> int:
     else:
         with suppress(NotFound):  # it had none
             cloud.delete("compute", f"{path}/{EXPIRES_AT}")
-    if args.json:
-        show_json({"id": server["id"], "name": server["name"], "expires_at": args.when or None})
-    elif args.when:
-        say(f"{server['name']} expires at {args.when}: it will be stopped, and later deleted")
-    else:
-        say(f"{server['name']} does not expire")
-    return 0
+
+    def print_text() -> None:
+        if args.when:
+            say(f"{server['name']} expires at {args.when}: it will be stopped, and later deleted")
+        else:
+            say(f"{server['name']} does not expire")
+
+    return Result({"id": server["id"], "name": server["name"], "expires_at": args.when or None}, print_text)

@@ -12,6 +12,7 @@ Example:
 import argparse
 
 from nova0.cli.backups import options
+from nova0.cli.output import Progress, Result, say
 
 JSON = True
 
@@ -34,7 +35,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     options.add_key_file(parser)
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from pathlib import Path
 
     from nova0.cli.backups.client import Client
@@ -43,7 +44,6 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.backups.exporting import Export, refuse_existing
     from nova0.cli.failure import Failure
     from nova0.cli.machine import mesh_door
-    from nova0.cli.output import Progress, say, show_json
 
     if (args.backup or args.key_file) and not args.directory:
         raise Failure(f"{'--backup' if args.backup else '--key-file'} needs --from DIR", code=2)
@@ -63,10 +63,10 @@ def run(args: argparse.Namespace) -> int:
     finally:
         export.progress.end()
     file, size = export.file, export.file.stat().st_size
-    if args.json:
-        show_json({"file": file, "bytes": size, "format": export.disk_format, "notes": export.notes})
-        return 0
-    print(f"{file}: {size / 1e6:.1f} MB")
-    for note in export.notes:
-        say(note)
-    return 0
+
+    def print_text() -> None:
+        print(f"{file}: {size / 1e6:.1f} MB")
+        for note in export.notes:
+            say(note)
+
+    return Result({"file": file, "bytes": size, "format": export.disk_format, "notes": export.notes}, print_text)

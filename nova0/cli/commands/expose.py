@@ -21,6 +21,7 @@ import argparse
 from typing import TYPE_CHECKING, Any
 
 from nova0.cli import number
+from nova0.cli.output import Result, say, show_json, show_table
 
 if TYPE_CHECKING:
     from nova0.cli.cloud.cloud import Cloud
@@ -49,11 +50,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result | int:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.operations import moving
-    from nova0.cli.output import say, show_json, show_table
     from nova0.cli.servers import host_dependencies, servers
     from nova0.deprecation import wants_release_0_1
 
@@ -88,17 +88,17 @@ def run(args: argparse.Namespace) -> int:
         cloud.delete("nova0", f"/exposed-ports/{one['id']}")
         if not args.json:
             say(f"{_address(one)} no longer forwards to {server['name']}")
-    if args.json:
-        show_json(found)
-    elif not args.rm:
-        rows = [[one["server_name"], one["port"], _address(one), _note(cloud, one)] for one in found]
-        empty = "no port is exposed: `nova0 expose SERVER PORT`"
-        show_table(["SERVER", "PORT", "ADDRESS", "NOTE"], rows, empty=empty, below="NOTE")
-    return 0
+
+    def print_text() -> None:
+        if not args.rm:
+            rows = [[one["server_name"], one["port"], _address(one), _note(cloud, one)] for one in found]
+            empty = "no port is exposed: `nova0 expose SERVER PORT`"
+            show_table(["SERVER", "PORT", "ADDRESS", "NOTE"], rows, empty=empty, below="NOTE")
+
+    return Result(found, print_text)
 
 
 def _lan(cloud: "Cloud", args: argparse.Namespace) -> int:
-    from nova0.cli.output import say, show_json
     from nova0.cli.servers import details, servers
 
     server, address, lan_name = servers.find(cloud, args.server), None, None

@@ -15,6 +15,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -28,13 +30,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     import os
 
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
-    from nova0.cli.output import show_json
 
     settings.load(args)
     admin = Cloud.named(os.environ.get("OS_CLOUD") or "nova0-admin")
@@ -48,10 +49,11 @@ def run(args: argparse.Namespace) -> int:
         )
     body = {"host": args.host, "binary": "nova-compute", "forced_down": not args.undo}
     admin.ask("PUT", "compute", "/os-services/force-down", json=body)
-    if args.json:
-        show_json({"host": args.host, "fenced": not args.undo})
-    elif args.undo:
-        print(f"{args.host} is no longer fenced")
-    else:
-        print(f"{args.host} is fenced: no servers are scheduled there, and operations no longer wait for it")
-    return 0
+
+    def print_text() -> None:
+        if args.undo:
+            print(f"{args.host} is no longer fenced")
+        else:
+            print(f"{args.host} is fenced: no servers are scheduled there, and operations no longer wait for it")
+
+    return Result({"host": args.host, "fenced": not args.undo}, print_text)

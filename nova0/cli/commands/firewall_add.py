@@ -9,6 +9,7 @@ Example:
 import argparse
 
 from nova0.cli import number
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -54,10 +55,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--group", action="store_true", help="the first argument names a security group")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import firewall
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import show_result
     from nova0.cli.servers import servers
 
     cloud, rule = Cloud.of(args), args.traffic | {"remote_ip_prefix": args.source}
@@ -69,5 +69,4 @@ def run(args: argparse.Namespace) -> int:
         path = f"/servers/{firewall.find_server(cloud, args.name)['id']}/firewall-rules"
         id = cloud.post("nova0", path, {"rule": rule})["rule"]["id"]
         answer = cloud.get("network", f"/security-group-rules/{id}")
-    show_result(args, answer["security_group_rule"], f"{args.name} accepts {firewall.traffic(rule)} from {args.source}")
-    return 0
+    return Result(answer["security_group_rule"], f"{args.name} accepts {firewall.traffic(rule)} from {args.source}")

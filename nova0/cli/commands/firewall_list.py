@@ -11,6 +11,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, Rows
+
 JSON = True
 
 
@@ -18,10 +20,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("server", nargs="?", metavar="SERVER", help="server name or ID (default: all rules)")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import firewall
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import show_json, show_table
     from nova0.deprecation import warn_user
 
     cloud = Cloud.of(args)
@@ -34,9 +35,6 @@ def run(args: argparse.Namespace) -> int:
     else:
         groups = firewall.groups(cloud)
     rules = firewall.rules(cloud, groups)
-    if args.json:
-        show_json(rules)
-        return 0
     rows = [
         [
             one["id"][: firewall.SHORT_ID],
@@ -49,5 +47,5 @@ def run(args: argparse.Namespace) -> int:
         for one in rules
     ]
     columns = ["ID", "APPLIES TO", "DIRECTION", "TRAFFIC", "REMOTE", "DESCRIPTION"]
-    show_table(columns, rows, empty="no rules: add one with `nova0 firewall add SERVER PORT`", least=["DESCRIPTION"])
-    return 0
+    empty = "no rules: add one with `nova0 firewall add SERVER PORT`"
+    return Result(rules, Rows(columns, rows, empty=empty, least=["DESCRIPTION"]))

@@ -10,6 +10,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, Rows
+
 JSON = True
 
 
@@ -17,15 +19,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """The command has no options of its own."""
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import show_json, show_table
     from nova0.cli.servers import sizes
 
     found = sorted(sizes.listed(Cloud.of(args)), key=lambda one: (one["ram"], one["vcpus"], one["disk"]))
-    if args.json:
-        show_json(found)
-        return 0
     rows = [
         [
             one["name"],
@@ -36,5 +34,5 @@ def run(args: argparse.Namespace) -> int:
         ]
         for one in found
     ]
-    show_table(["NAME", "CPUS", "MEMORY", "DISK", "ACCESS"], rows, empty="no flavors: add one with `nova0 flavor add`")
-    return 0
+    empty = "no flavors: add one with `nova0 flavor add`"
+    return Result(found, Rows(["NAME", "CPUS", "MEMORY", "DISK", "ACCESS"], rows, empty=empty))

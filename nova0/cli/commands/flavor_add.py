@@ -7,6 +7,7 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
 from nova0.cli.servers import sizes
 
 JSON = True
@@ -17,14 +18,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     sizes.configure(parser, required=True)
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.operations import moving
-    from nova0.cli.output import say, show_json
 
     wanted = {"name": args.name, "vcpus": args.cpus, "ram": args.memory, "disk": args.disk}
     flavor = sizes.summary(moving.administrator(args).post("compute", "/flavors", {"flavor": wanted})["flavor"])
-    if args.json:
-        show_json(flavor)
-    else:
-        say(f"added the flavor {flavor['name']}: {sizes.described(flavor)}")
-    return 0
+    return Result(flavor, f"added the flavor {flavor['name']}: {sizes.described(flavor)}")

@@ -7,6 +7,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -14,18 +16,13 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="FLAVOR", help="flavor name or ID")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from urllib.parse import quote
 
     from nova0.cli.operations import moving
-    from nova0.cli.output import say, show_json
     from nova0.cli.servers import servers, sizes
 
     cloud = moving.administrator(args)
     flavor = servers.chosen(sizes.listed(cloud), args.name, "flavor")
     cloud.delete("compute", f"/flavors/{quote(flavor['id'], safe='')}")
-    if args.json:
-        show_json(flavor)
-    else:
-        say(f"deleted the flavor {flavor['name']}")
-    return 0
+    return Result(flavor, f"deleted the flavor {flavor['name']}")

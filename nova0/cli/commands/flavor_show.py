@@ -6,6 +6,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Fields, Result
+
 JSON = True
 
 
@@ -13,20 +15,16 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="FLAVOR", help="flavor name or ID")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from urllib.parse import quote
 
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import show_fields, show_json
     from nova0.cli.servers import servers, sizes
 
     cloud = Cloud.of(args)
     flavor = servers.chosen(sizes.listed(cloud), args.name, "flavor")
     flavor |= cloud.get("compute", f"/flavors/{quote(flavor['id'], safe='')}/os-extra_specs")
-    if args.json:
-        show_json(flavor)
-        return 0
     fields = {"name": flavor["name"], "id": flavor["id"], "size": sizes.described(flavor)}
     fields["access"] = "public" if flavor["public"] else "private"
-    show_fields([*fields.items(), *(("extra spec", f"{key}={text}") for key, text in flavor["extra_specs"].items())])
-    return 0
+    shown = [*fields.items(), *(("extra spec", f"{key}={text}") for key, text in flavor["extra_specs"].items())]
+    return Result(flavor, Fields(shown))

@@ -14,6 +14,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, Rows
+
 JSON = True
 
 
@@ -21,20 +23,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     pass
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cluster import held_guests
     from nova0.cli.machine import mesh_door
-    from nova0.cli.output import show_json, show_table
 
     with mesh_door.local_node(args, ("host",)) as node:
         held = held_guests.all_of(node)
-    if args.json:
-        show_json(held)
-        return 0
-    show_table(
-        ["SERVER", "NAME", "STATE", "NOTE"],
-        [[g["uuid"], held_guests.name(g), held_guests.state(g), held_guests.doubt(g)] for g in held],
-        below="NOTE",
-        empty="no guests on this machine",
-    )
-    return 0
+    rows = [[g["uuid"], held_guests.name(g), held_guests.state(g), held_guests.doubt(g)] for g in held]
+    empty = "no guests on this machine"
+    return Result(held, Rows(["SERVER", "NAME", "STATE", "NOTE"], rows, below="NOTE", empty=empty))

@@ -19,6 +19,7 @@ Example:
 import argparse
 
 from nova0.cli import number
+from nova0.cli.output import Result, Rows
 
 JSON = True
 _UNITS = {"cpu": "vCPUs", "memory": "MiB", "disk": "GiB"}
@@ -31,10 +32,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
         parser.add_argument(f"--{name}", type=_ratio, default=argparse.SUPPRESS, metavar="RATIO", help=text)
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.failure import Failure
     from nova0.cli.operations import moving
-    from nova0.cli.output import show_json, show_table
 
     wanted = {name: getattr(args, name) for name in _UNITS if name in args}
     if wanted and args.host is None:
@@ -47,9 +47,6 @@ def run(args: argparse.Namespace) -> int:
     else:
         listed = cloud.get("nova0", "/allocation-ratios")["allocation_ratios"]
         hosts = [one for one in listed if args.host in (None, one["host"])]
-    if args.json:
-        show_json(hosts)
-        return 0
     rows = [
         [
             host["host"],
@@ -61,8 +58,8 @@ def run(args: argparse.Namespace) -> int:
         for host in hosts
         for name, unit in _UNITS.items()
     ]
-    show_table(["HOST", "RESOURCE", "RATIO", "CONFIGURED", "ALLOCATED"], rows, empty="no hosts: see `nova0 token`")
-    return 0
+    empty = "no hosts: see `nova0 token`"
+    return Result(hosts, Rows(["HOST", "RESOURCE", "RATIO", "CONFIGURED", "ALLOCATED"], rows, empty=empty))
 
 
 def _ratio(text: str) -> float | None:

@@ -6,6 +6,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Fields, Result
+
 JSON = True
 
 
@@ -13,11 +15,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("host", metavar="HOST", help="host name")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli import near
     from nova0.cli.failure import Failure
     from nova0.cli.operations import moving
-    from nova0.cli.output import show_details
 
     hosts = {one["name"]: one for one in moving.administrator(args).get("nova0", "/hosts", measure="true")["hosts"]}
     if not (host := hosts.get(args.host)):
@@ -31,5 +32,4 @@ def run(args: argparse.Namespace) -> int:
     for key in ("allocated", "allocatable"):
         fields.append((key, "{vcpus} vCPUs, {memory_mb} MiB of memory, {disk_gb} GiB of disk".format(**host[key])))
     fields += [("pool", "{name}: {free_gb} of {total_gb} GiB free".format(**one)) for one in host["pools"]]
-    show_details(args, host, fields)
-    return 0
+    return Result(host, Fields(fields))

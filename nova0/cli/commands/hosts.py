@@ -19,6 +19,8 @@ Example:
 import argparse
 from typing import Any
 
+from nova0.cli.output import Result, Rows, show_json, show_table
+
 JSON = True
 
 
@@ -26,16 +28,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--pci", action="store_true", help="list the candidates for PCI passthrough")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result | int:
     from nova0.cli.operations import moving
-    from nova0.cli.output import show_json, show_table
 
     hosts = moving.administrator(args).get("nova0", "/hosts", measure="false" if args.pci else "true")["hosts"]
     if args.pci:
         _show_pci_devices(hosts, as_json=args.json)
-        return 0
-    if args.json:
-        show_json(hosts)
         return 0
     rows = []
     for host in hosts:
@@ -55,12 +53,11 @@ def run(args: argparse.Namespace) -> int:
             ]
         )
     columns = ["HOST", "STATE", "CPU", "MEMORY", "FREE DISK", "SERVERS", "VOLUMES", "ADDRESS"]
-    show_table(columns, rows, empty="no hosts: add one with `nova0 token`", least=["ADDRESS", "VOLUMES"])
-    return 0
+    empty = "no hosts: add one with `nova0 token`"
+    return Result(hosts, Rows(columns, rows, empty=empty, least=["ADDRESS", "VOLUMES"]))
 
 
 def _show_pci_devices(hosts: list[dict[str, Any]], *, as_json: bool) -> None:
-    from nova0.cli.output import show_json, show_table
 
     devices = [{"host": host["name"]} | one for host in hosts for one in host.get("pci_devices", ())]
     if as_json:

@@ -11,6 +11,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, age, show_table
+
 JSON = True
 
 
@@ -18,10 +20,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--all", action="store_true", help="include kernel and ramdisk images")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.machine import settings
-    from nova0.cli.output import age, show_json, show_table
     from nova0.cli.servers import host_view, image_kinds
     from nova0.objects import oci
 
@@ -30,29 +31,29 @@ def run(args: argparse.Namespace) -> int:
     found = sorted(cloud.pages("image", "/images", "images"), key=lambda image: image["name"] or "")
     if not args.all:
         found = [image for image in found if image["container_format"] not in ("aki", "ari")]
-    if args.json:
-        show_json(found)
-        return 0
-    origins = image_kinds.origins(cloud, found)
-    for image in filter(oci.is_oci, found):  # Each pull of a tag has the same name.
-        digest = f", digest {oci.short_digest(image)}" if oci.short_digest(image) else f", ID {image['id']}"
-        origins.setdefault(image["id"], image["created_at"][:16].replace("T", " ") + digest)
-    show_table(
-        ["NAME", "STATUS", "SIZE", "DISK", "USER", "VISIBILITY", "AGE", "KIND", "ORIGIN"],
-        [
+
+    def print_text() -> None:
+        origins = image_kinds.origins(cloud, found)
+        for image in filter(oci.is_oci, found):  # Each pull of a tag has the same name.
+            digest = f", digest {oci.short_digest(image)}" if oci.short_digest(image) else f", ID {image['id']}"
+            origins.setdefault(image["id"], image["created_at"][:16].replace("T", " ") + digest)
+        show_table(
+            ["NAME", "STATUS", "SIZE", "DISK", "USER", "VISIBILITY", "AGE", "KIND", "ORIGIN"],
             [
-                image["name"] or image["id"],
-                image["status"],
-                "-" if image["size"] is None else f"{image['size'] / 1e6:.0f} MB",
-                f"{image['min_disk']} GB" if image["min_disk"] else "-",
-                image.get("os_admin_user") or "root",
-                image["visibility"],
-                age(host_view.age_s(image["created_at"])),
-                image_kinds.kind_of(image),
-                origins.get(image["id"], "-"),
-            ]
-            for image in found
-        ],
-        empty="no images: `nova0 image add debian` fetches one",
-    )
-    return 0
+                [
+                    image["name"] or image["id"],
+                    image["status"],
+                    "-" if image["size"] is None else f"{image['size'] / 1e6:.0f} MB",
+                    f"{image['min_disk']} GB" if image["min_disk"] else "-",
+                    image.get("os_admin_user") or "root",
+                    image["visibility"],
+                    age(host_view.age_s(image["created_at"])),
+                    image_kinds.kind_of(image),
+                    origins.get(image["id"], "-"),
+                ]
+                for image in found
+            ],
+            empty="no images: `nova0 image add debian` fetches one",
+        )
+
+    return Result(found, print_text)

@@ -6,6 +6,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Fields, Result
+
 JSON = True
 
 
@@ -13,15 +15,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="IMAGE", help="image name or ID")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import show_fields, show_json
     from nova0.cli.servers import servers
 
     image = servers.named_thing(Cloud.of(args), "image", "/images", "images", args.name, "image")
-    if args.json:
-        show_json(image)
-        return 0
     fields = {key: image[key] for key in ("name", "id", "status", *sorted(image.keys() - {"self", "file", "schema"}))}
-    show_fields((fields | {"tags": ", ".join(image["tags"])}).items())
-    return 0
+    return Result(image, Fields((fields | {"tags": ", ".join(image["tags"])}).items()))

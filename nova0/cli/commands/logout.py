@@ -10,6 +10,8 @@ Example:
 import argparse
 import os
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -18,13 +20,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--force", action="store_true", help="remove the entry even if the cloud is unreachable")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import clouds
     from nova0.cli.cloud.cloud import LOGIN_KEY, Cloud, CredentialRefused
     from nova0.cli.failure import Failure
     from nova0.cli.machine import kept_token, settings
     from nova0.cli.machine.person import caller
-    from nova0.cli.output import show_result
     from nova0.deprecation import warn_user
 
     name, state_path = args.name or os.environ.get("OS_CLOUD") or "nova0", settings.state_path(args)
@@ -44,5 +45,4 @@ def run(args: argparse.Namespace) -> int:
         warn_user(f"the credential stays valid until it expires: {failure.message}")
     clouds.merge(path, {name: None}, caller())
     kept_token.forget(state_path)
-    show_result(args, {"removed": [name], "credential_revoked": is_revoked}, f"signed out of {name}")
-    return 0
+    return Result({"removed": [name], "credential_revoked": is_revoked}, f"signed out of {name}")

@@ -12,6 +12,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -19,13 +21,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from contextlib import closing
     from datetime import UTC, datetime
 
     from nova0.cli.asking import confirm
     from nova0.cli.machine import settings
-    from nova0.cli.output import show_result
     from nova0.cli.store import access
     from nova0.controller.db import slow_clock
     from nova0.controller.db.backends import factory
@@ -39,5 +40,4 @@ def run(args: argparse.Namespace) -> int:
             args.yes,
         )
         store.write(slow_clock.synchronize)
-    show_result(args, {"corrected_days": days}, "the retention clock now shows the system time")
-    return 0
+    return Result({"corrected_days": days}, "the retention clock now shows the system time")

@@ -6,6 +6,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -13,16 +15,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
     pass
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.machine import settings
-    from nova0.cli.output import show_json
     from nova0.cli.store import access
     from nova0.controller.db.migrations import runner
 
     with access.snapshot(settings.state_path(args)) as store:
         found = {"store": store.schema_version(), "nova0": runner.numbered()[-1][0]}
-    if args.json:
-        show_json(found)
-    else:
-        print(f"the database has schema {found['store']}; this nova0 version uses {found['nova0']}")
-    return 0
+    return Result(found, f"the database has schema {found['store']}; this nova0 version uses {found['nova0']}")

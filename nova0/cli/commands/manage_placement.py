@@ -9,6 +9,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, say
+
 JSON = True
 
 
@@ -16,10 +18,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("action", choices=("audit", "heal"), help="action to perform")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from contextlib import suppress
 
-    from nova0.cli.output import say, show_json
     from nova0.cli.store import offline
     from nova0.controller.scheduler.hosts import claims
 
@@ -35,9 +36,9 @@ def run(args: argparse.Namespace) -> int:
 
     with offline.store(args, stopped=args.action == "heal") as store, suppress(Undone):
         store.write(closure)
-    if args.json:
-        show_json(found)
-    else:
+
+    def print_text() -> None:
         for line in found or ["no problems found"]:
             say(f"heal would report: {line}" if found and args.action == "audit" else line)
-    return 3 if found and args.action == "audit" else 0
+
+    return Result(found, print_text, code=3 if found and args.action == "audit" else 0)

@@ -19,6 +19,7 @@ import argparse
 from typing import Any
 
 from nova0.cli import number
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -32,10 +33,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.failure import Failure
     from nova0.cli.machine import mesh_door
-    from nova0.cli.output import show_json
 
     if args.json and (args.dot or args.png):
         raise Failure("use only one of --json, --dot and --png", code=2)
@@ -43,16 +43,17 @@ def run(args: argparse.Namespace) -> int:
         _drawer()  # said before anybody is asked
     with mesh_door.local_node(args) as node:
         seen = graph(node.members(), node.ask("everyone", method="links", timeout_s=args.timeout))
-    if args.json:
-        show_json(seen)
-    elif args.dot:
-        print(dot(seen))
-    elif args.png:
-        draw(dot(seen), args.png)
-        print(args.png)
-    else:
-        print(text(seen))
-    return 0
+
+    def print_text() -> None:
+        if args.dot:
+            print(dot(seen))
+        elif args.png:
+            draw(dot(seen), args.png)
+            print(args.png)
+        else:
+            print(text(seen))
+
+    return Result(seen, print_text)
 
 
 def graph(members: list[dict[str, Any]], reports: list[dict[str, Any]]) -> dict[str, Any]:

@@ -25,6 +25,8 @@ Example:
 import argparse
 from typing import Any
 
+from nova0.cli.output import Result, show_json
+
 JSON = True
 
 
@@ -37,14 +39,13 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="with --drop-now: do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result | int:
     from pathlib import Path
 
     from nova0.cli import asking
     from nova0.cli.cluster import controllers
     from nova0.cli.failure import Failure
     from nova0.cli.machine import mesh_door, settings
-    from nova0.cli.output import show_json
     from nova0.mesh.cluster import signer_rotation
 
     folder = settings.state_path(args) / "mesh"
@@ -67,25 +68,26 @@ def run(args: argparse.Namespace) -> int:
             lambda signed: node.ask("signers", 300.0, signed=signed),
             drop="now" if args.drop_now else "when all have",
         )
-    if args.json:
-        show_json(result)
-        return 0
-    state = "which is dropped" if result["dropped"] else "which stays valid until all members have new certificates"
-    print(f"signer {result['signer'][:12]} replaces {result['before'][:12]}, {state}")
-    if result["reissued"]:
-        print(f"{', '.join(result['reissued'])} have new certificates")
-    if result["operators"]:
-        names = ", ".join(result["operators"])
-        print(f"operators {names} have new certificates: `nova0 operator renew`, or any use of the key, fetches them")
-    for host, why in result["missing"].items():
-        print(f"{host} has no new certificate: {why}" + ("; it must join again" if result["dropped"] else ""))
-    if not result["dropped"]:
-        print("Run `nova0 mesh rotate` again when these hosts are reachable")
-    return 0
+
+    def print_text() -> None:
+        state = "which is dropped" if result["dropped"] else "which stays valid until all members have new certificates"
+        print(f"signer {result['signer'][:12]} replaces {result['before'][:12]}, {state}")
+        if result["reissued"]:
+            print(f"{', '.join(result['reissued'])} have new certificates")
+        if result["operators"]:
+            names = ", ".join(result["operators"])
+            print(
+                f"operators {names} have new certificates: `nova0 operator renew`, or any use of the key, fetches them"
+            )
+        for host, why in result["missing"].items():
+            print(f"{host} has no new certificate: {why}" + ("; it must join again" if result["dropped"] else ""))
+        if not result["dropped"]:
+            print("Run `nova0 mesh rotate` again when these hosts are reachable")
+
+    return Result(result, print_text)
 
 
 def _root_changed(args: argparse.Namespace, result: dict[str, Any]) -> int:
-    from nova0.cli.output import show_json
 
     if args.json:
         show_json(result)

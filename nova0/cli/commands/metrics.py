@@ -13,6 +13,7 @@ Example:
 import argparse
 
 from nova0.cli import number
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -29,25 +30,23 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result | int:
     from nova0.cli.machine import mesh_door
-    from nova0.cli.output import show_json
 
     if args.servers:
         return _servers(args)
     agent = mesh_door.agent_name(args.agent) if args.agent else None
     with mesh_door.local_node(args) as node:
         families = node.ask("metrics", agent=agent, timeout_s=args.timeout)
-    if args.json:
-        show_json(families)
-        return 0
 
-    import msgspec
+    def print_text() -> None:
+        import msgspec
 
-    from nova0.metrics import Family, render
+        from nova0.metrics import Family, render
 
-    print(render(msgspec.convert(families, list[Family])).decode(), end="")
-    return 0
+        print(render(msgspec.convert(families, list[Family])).decode(), end="")
+
+    return Result(families, print_text)
 
 
 def _servers(args: argparse.Namespace) -> int:

@@ -17,6 +17,7 @@ Example:
 import argparse
 
 from nova0.cli import number
+from nova0.cli.output import Result, say, show_table
 
 JSON = True
 _VERDICTS = {
@@ -37,11 +38,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--ipv6", action="store_true", help="use the destination server's IPv6 address")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from ipaddress import ip_address
 
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import say, show_json, show_table
     from nova0.cli.servers import servers
 
     cloud = Cloud.of(args)
@@ -52,9 +52,8 @@ def run(args: argparse.Namespace) -> int:
     except ValueError:
         wanted["to_server_id"] = servers.find(cloud, args.destination)["id"]
     trace = cloud.post("nova0", "/net-trace", {"trace": {key: one for key, one in wanted.items() if one}})["trace"]
-    if args.json:
-        show_json(trace)
-    else:
+
+    def print_text() -> None:
         port = f" port {trace['port']}" if trace["port"] else ""
         say(f"{trace['protocol']}{port} from {trace['source']} to {trace['destination']}")
         hosts = any(hop["host"] for hop in trace["hops"])
@@ -65,4 +64,5 @@ def run(args: argparse.Namespace) -> int:
         show_table(["PACKET", *(["HOST"] if hosts else []), "STAGE", "RESULT"], rows)
         remedy = cloud.qualify_hints(trace["remedy"] or "")
         say(": ".join(filter(None, [_VERDICTS.get(trace["verdict"], trace["verdict"]), remedy])))
-    return int(trace["verdict"] == "dropped")
+
+    return Result(trace, print_text, code=int(trace["verdict"] == "dropped"))

@@ -9,6 +9,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, Rows
+
 JSON = True
 
 
@@ -16,15 +18,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """The command has no options of its own."""
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import networks
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import show_json, show_table
 
     found = networks.listed(Cloud.of(args))
-    if args.json:
-        show_json(found)
-    else:
-        rows = [[one["name"] or one["id"], one["type"], ", ".join(one["cidrs"]) or "-"] for one in found]
-        show_table(["NAME", "TYPE", "SUBNETS"], rows, empty="no networks: create one with `nova0 network add NAME`")
-    return 0
+    rows = [[one["name"] or one["id"], one["type"], ", ".join(one["cidrs"]) or "-"] for one in found]
+    empty = "no networks: create one with `nova0 network add NAME`"
+    return Result(found, Rows(["NAME", "TYPE", "SUBNETS"], rows, empty=empty))

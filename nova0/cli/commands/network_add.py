@@ -8,6 +8,7 @@ Example:
 import argparse
 
 from nova0.cli import number
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -19,20 +20,15 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import networks, seed
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
-    from nova0.cli.output import say, show_json
     from nova0.cli.servers import servers
 
     cloud = Cloud.of(args)
     if any(one["name"] == args.name for one in cloud.pages("network", "/networks", "networks")):
         raise Failure(f"a network named {args.name!r} already exists: choose another name")
     network = networks.create(cloud, args.name, args.cidr or seed.unused_range(cloud))
-    if args.json:
-        show_json(network)
-    else:
-        usage = f"nova0 launch --network {servers.typed(args.name)}"
-        say(f"created the network {args.name} ({network['cidrs'][0]}): use it with `{usage}`")
-    return 0
+    usage = f"nova0 launch --network {servers.typed(args.name)}"
+    return Result(network, f"created the network {args.name} ({network['cidrs'][0]}): use it with `{usage}`")

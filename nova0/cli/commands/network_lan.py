@@ -15,6 +15,7 @@ Example:
 import argparse
 
 from nova0.cli import number
+from nova0.cli.output import Result, say
 
 JSON = True
 
@@ -46,11 +47,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.operations import moving
-    from nova0.cli.output import say, show_json
 
     wanted = {"dhcp": True} if args.dhcp else args.range
     if args.subnet and not wanted:
@@ -65,14 +65,17 @@ def run(args: argparse.Namespace) -> int:
     elif args.rm:
         cloud.delete("nova0", "/lan")
     lan = cloud.get("nova0", "/lan")["lan"]
-    if args.json:
-        show_json(lan)
-    elif lan is None:
-        say("the LAN was removed" if args.rm else "the LAN is not set up: see `nova0 network lan --help`")
-    else:
-        ranges = ", ".join(f"{one['first']}-{one['last']}" for one in lan["ranges"])
-        source = f"the DHCP server of {', '.join(lan['cidrs'])}" if lan["dhcp"] else f"{ranges} ({lan['free']} free)"
-        say(f"servers get LAN addresses from {source}: use `nova0 launch --lan`")
-        if lan.get("members_choose"):
-            say("members can choose the address of a floating IP")
-    return 0
+
+    def print_text() -> None:
+        if lan is None:
+            say("the LAN was removed" if args.rm else "the LAN is not set up: see `nova0 network lan --help`")
+        else:
+            ranges = ", ".join(f"{one['first']}-{one['last']}" for one in lan["ranges"])
+            source = (
+                f"the DHCP server of {', '.join(lan['cidrs'])}" if lan["dhcp"] else f"{ranges} ({lan['free']} free)"
+            )
+            say(f"servers get LAN addresses from {source}: use `nova0 launch --lan`")
+            if lan.get("members_choose"):
+                say("members can choose the address of a floating IP")
+
+    return Result(lan, print_text)

@@ -7,6 +7,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, counted
+
 JSON = True
 
 
@@ -14,11 +16,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NETWORK", help="network name or ID")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import networks
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
-    from nova0.cli.output import counted, say, show_json
     from nova0.cli.servers import servers
 
     cloud = Cloud.of(args)
@@ -35,8 +36,4 @@ def run(args: argparse.Namespace) -> int:
             "PUT", "network", f"/routers/{port['device_id']}/remove_router_interface", json={"port_id": port["id"]}
         )
     cloud.delete("network", f"/networks/{network['id']}")
-    if args.json:
-        show_json(network)
-    else:
-        say(f"deleted the network {args.name}")
-    return 0
+    return Result(network, f"deleted the network {args.name}")

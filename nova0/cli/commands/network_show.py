@@ -6,6 +6,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Fields, Result
+
 JSON = True
 
 
@@ -13,19 +15,15 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NETWORK", help="network name or ID")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import networks
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import show_fields, show_json
     from nova0.cli.servers import servers
 
     cloud = Cloud.of(args)
     network = servers.chosen(networks.listed(cloud), args.name, "network")
     devices = {port["device_id"] for port in cloud.pages("network", "/ports", "ports", network_id=network["id"])}
     network["servers"] = [one["name"] for one in cloud.pages("compute", "/servers", "servers") if one["id"] in devices]
-    if args.json:
-        show_json(network)
-        return 0
     fields = [(key, network[key]) for key in ("name", "id", "type")]
-    show_fields([*fields, ("subnets", ", ".join(network["cidrs"])), ("servers", ", ".join(network["servers"]))])
-    return 0
+    shown = [*fields, ("subnets", ", ".join(network["cidrs"])), ("servers", ", ".join(network["servers"]))]
+    return Result(network, Fields(shown))

@@ -12,6 +12,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -30,7 +32,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--ramdisk-gateway", metavar="IP", help="default gateway for --ramdisk-address")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     import os
     import sys
     from getpass import getpass
@@ -39,7 +41,6 @@ def run(args: argparse.Namespace) -> int:
 
     from nova0.cli.cluster import nodes
     from nova0.cli.failure import Failure
-    from nova0.cli.output import show_result
     from nova0.objects.nodes import CLASS_PREFIX, Enrolment
 
     if args.ramdisk_gateway and not args.ramdisk_address:
@@ -69,9 +70,6 @@ def run(args: argparse.Namespace) -> int:
         field = str(error).rpartition("$.")[2].strip("`").replace("_", " ")
         raise Failure(f"the {field} is not valid: see `nova0 node add --help`", code=2) from None
     node = nodes.call(args, "add_node", enrolment=enrolment)
-    show_result(
-        args,
-        node,
-        f"node {node['name']} is {node['state']}; flavors request it with resources:{node['resource_class']}=1",
+    return Result(
+        node, f"node {node['name']} is {node['state']}; flavors request it with resources:{node['resource_class']}=1"
     )
-    return 0

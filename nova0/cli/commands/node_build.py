@@ -11,6 +11,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, reserved_for_json
+
 JSON = True
 
 
@@ -18,10 +20,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     pass
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
-    from nova0.cli.output import reserved_for_json, show_result
     from nova0.host.image.tiny import CannotBuild
     from nova0.host.virt.baremetal.driver import DIRECTORY
     from nova0.host.virt.redfish import boot_iso
@@ -35,5 +36,4 @@ def run(args: argparse.Namespace) -> int:
             boot_iso.build(target, print)
     except CannotBuild as error:
         raise Failure(str(error)) from None
-    show_result(args, {"path": target}, f"wrote {target}")
-    return 0
+    return Result({"path": target}, f"wrote {target}")

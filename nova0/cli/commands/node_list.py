@@ -9,6 +9,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, Rows
+
 JSON = True
 
 
@@ -16,18 +18,14 @@ def configure(parser: argparse.ArgumentParser) -> None:
     pass
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cluster import nodes
-    from nova0.cli.output import show_json, show_table
 
     found = nodes.call(args, "nodes")
-    if args.json:
-        show_json(found)
-        return 0
     rows = [
         [n["name"], n["resource_class"], n["state"], "on" if n["powered_on"] else "off", n["server"] or "", n["error"]]
         for n in found
     ]
     columns = ["NAME", "CLASS", "STATE", "POWER", "SERVER", "ERROR"]
-    show_table(columns, rows, below="ERROR", empty="no nodes are enrolled: see `nova0 node add --help`")
-    return 0
+    empty = "no nodes are enrolled: see `nova0 node add --help`"
+    return Result(found, Rows(columns, rows, below="ERROR", empty=empty))

@@ -14,6 +14,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, show_json
+
 JSON = True
 
 
@@ -21,10 +23,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     pass
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result | int:
     from nova0.cli.failure import Failure
     from nova0.cli.machine import mesh_door, processes, settings
-    from nova0.cli.output import show_json
     from nova0.mesh.cluster.machine_key_rotation import WANTED
     from nova0.mesh.trust.identity import is_member
 
@@ -41,13 +42,9 @@ def run(args: argparse.Namespace) -> int:
         return 0
     with mesh_door.local_node(args) as node:
         done = node.ask("rekey", 60.0)
-    if args.json:
-        show_json(done)
-        return 0
     out = (
         "the old key is revoked"
         if done["retired"]
         else "the old key will be revoked as soon as a controller is reachable"
     )
-    print(f"key {done['before'][:12]} is now {done['key'][:12]} (certificate {done['serial']}); {out}")
-    return 0
+    return Result(done, f"key {done['before'][:12]} is now {done['key'][:12]} (certificate {done['serial']}); {out}")

@@ -9,6 +9,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -17,10 +19,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--force", action="store_true", help="also remove an active, wiping or quarantined node")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cluster import nodes
-    from nova0.cli.output import show_result
 
     nodes.call(args, "remove_node", name=args.name, force=args.force)
-    show_result(args, {"removed": [args.name]}, f"node {args.name} was removed")
-    return 0
+    return Result({"removed": [args.name]}, f"node {args.name} was removed")

@@ -10,6 +10,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -18,12 +20,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.asking import confirm
     from nova0.cli.cluster import nodes
-    from nova0.cli.output import show_result
 
     confirm(f"erase all disks of node {args.name}?", args.yes)
     node = nodes.call(args, "wipe_node", name=args.name)
-    show_result(args, node, f"node {args.name} is {node['state']}: see `nova0 node list`")
-    return 0
+    return Result(node, f"node {args.name} is {node['state']}: see `nova0 node list`")

@@ -7,6 +7,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -14,13 +16,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("id", metavar="ID", help="operation ID, as shown by `nova0 operation list`")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import workflows
-    from nova0.cli.output import show_result
 
     cloud = workflows.connect(args)
     cloud.ask("POST", "nova0", f"/operations/{args.id}/cancel")
     operation = {"id": args.id}
     list(workflows.results(cloud, operation))
-    show_result(args, operation, f"{operation['kind']} {operation['subject']}: {operation['status']}")
-    return 0
+    return Result(operation, f"{operation['kind']} {operation['subject']}: {operation['status']}")

@@ -8,6 +8,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, Rows
+
 JSON = True
 
 
@@ -15,18 +17,13 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--running", action="store_true", help="omit finished operations")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import workflows
-    from nova0.cli.output import show_json, show_table
 
     cloud = workflows.connect(args)
     found = cloud.get("nova0", "/operations", running=args.running)["operations"]
-    if args.json:
-        show_json(found)
-        return 0
     rows = []
     for one in found:
         progress = f"{one['stage']} {workflows.amount(one)}" if one["status"] == "running" else one["error"] or ""
         rows.append([one["id"], one["kind"], one["subject"], one["status"], progress])
-    show_table(["ID", "KIND", "SUBJECT", "STATUS", "PROGRESS"], rows, "no operations")
-    return 0
+    return Result(found, Rows(["ID", "KIND", "SUBJECT", "STATUS", "PROGRESS"], rows, "no operations"))

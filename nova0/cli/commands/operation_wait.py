@@ -8,6 +8,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, say
+
 JSON = True
 
 
@@ -15,9 +17,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("id", metavar="ID", help="operation ID, as shown by `nova0 operation list`")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import workflows
-    from nova0.cli.output import say, show_result
 
     cloud = workflows.connect(args)
     operation = {"id": args.id}
@@ -25,5 +26,4 @@ def run(args: argparse.Namespace) -> int:
         if not args.json:
             say(f"{one['kind']} {one['name']}: {one['error'] or one['outcome']} {one['location']}".rstrip())
     workflows.check(cloud, operation)
-    show_result(args, operation, f"{operation['kind']} {operation['subject']}: done")
-    return 0
+    return Result(operation, f"{operation['kind']} {operation['subject']}: done")

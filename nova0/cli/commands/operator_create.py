@@ -10,6 +10,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -20,12 +22,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from pathlib import Path
 
     from nova0.cli.cluster import authority
     from nova0.cli.failure import Failure
-    from nova0.cli.output import show_json
     from nova0.mesh.trust import operators
 
     path = Path(args.out) if args.out else authority.default_file()
@@ -33,10 +34,7 @@ def run(args: argparse.Namespace) -> int:
         operators.create(authority.controller(args), args.name, path)
     except FileExistsError as error:
         raise Failure(str(error)) from None
-    if args.json:
-        show_json({"name": args.name, "file": str(path)})
-    else:
-        print(
-            f"wrote the key for {args.name} to {path}; commands look for it in ~/.config/nova0/operator.key by default"
-        )
-    return 0
+    return Result(
+        {"name": args.name, "file": str(path)},
+        f"wrote the key for {args.name} to {path}; commands look for it in ~/.config/nova0/operator.key by default",
+    )

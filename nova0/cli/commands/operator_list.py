@@ -9,6 +9,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, Rows
+
 JSON = True
 
 
@@ -16,9 +18,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
     pass
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cluster import authority
-    from nova0.cli.output import show_json, show_table
     from nova0.mesh.trust import operators
     from nova0.mesh.trust.tombstones import Tombstones
 
@@ -28,12 +29,6 @@ def run(args: argparse.Namespace) -> int:
         {"name": c.host, "state": "revoked" if out.is_out(c.key) else "may act", "key": c.key.hex()}
         for c in operators.known(me)
     ]
-    if args.json:
-        show_json(rows)
-        return 0
-    show_table(
-        ["NAME", "STATE", "KEY"],
-        [[row["name"], "revoked" if row["state"] == "revoked" else "active", row["key"][:12]] for row in rows],
-        empty="no operators: create one with `nova0 operator create NAME`",
-    )
-    return 0
+    cells = [[row["name"], "revoked" if row["state"] == "revoked" else "active", row["key"][:12]] for row in rows]
+    empty = "no operators: create one with `nova0 operator create NAME`"
+    return Result(rows, Rows(["NAME", "STATE", "KEY"], cells, empty=empty))

@@ -10,6 +10,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -17,13 +19,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--key", metavar="FILE", help="operator key file (default: ~/.config/nova0/operator.key)")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from pathlib import Path
 
     from nova0.cli.cluster import authority
     from nova0.cli.failure import Failure
     from nova0.cli.machine import mesh_door
-    from nova0.cli.output import show_json
     from nova0.mesh.trust import operators
 
     path = Path(args.key) if args.key else authority.default_file()
@@ -35,10 +36,11 @@ def run(args: argparse.Namespace) -> int:
             operators.save(path, key)
         except OSError as error:
             raise Failure(f"cannot write the renewed certificate to {path}: {error.strerror}") from error
-    if args.json:
-        show_json({"name": key.name, "file": str(path), "renewed": key != before})
-    elif key != before:
-        print(f"{key.name}: {path} has a new certificate")
-    else:
-        print(f"{key.name}: the certificate in {path} is valid, and no newer one is available")
-    return 0
+
+    def print_text() -> None:
+        if key != before:
+            print(f"{key.name}: {path} has a new certificate")
+        else:
+            print(f"{key.name}: the certificate in {path} is valid, and no newer one is available")
+
+    return Result({"name": key.name, "file": str(path), "renewed": key != before}, print_text)

@@ -10,6 +10,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -19,12 +21,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli import asking
     from nova0.cli.cluster import authority
     from nova0.cli.failure import Failure
     from nova0.cli.machine import mesh_door
-    from nova0.cli.output import show_result
     from nova0.mesh.trust import operators
 
     me = authority.controller(args)
@@ -38,5 +39,4 @@ def run(args: argparse.Namespace) -> int:
             "evict",
             tombstone=authority.Authority(me.signer(), me.certificate.host).tombstone(found, args.name, args.reason),
         )
-    show_result(args, {"revoked": [args.name]}, f"operator {args.name} is revoked")
-    return 0
+    return Result({"revoked": [args.name]}, f"operator {args.name} is revoked")

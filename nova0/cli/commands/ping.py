@@ -8,6 +8,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, Rows
+
 JSON = True
 
 
@@ -17,10 +19,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.failure import Failure
     from nova0.cli.machine import mesh_door
-    from nova0.cli.output import show_json, show_table
     from nova0.mesh.errors import MeshError
 
     results = []
@@ -36,12 +37,6 @@ def run(args: argparse.Namespace) -> int:
                 results.append({"node": name, "ms": round(node.ping(name)["ms"], 2), "error": None})
             except MeshError as error:  # one silent node must not hide the others
                 results.append({"node": name, "ms": None, "error": error.message})
-    if args.json:
-        show_json(results)
-    else:
-        show_table(
-            ["NODE", "TIME", "ERROR"],
-            [[row["node"], f"{row['ms']} ms" if row["ms"] is not None else "-", row["error"]] for row in results],
-            below="ERROR",
-        )
-    return 1 if any(row["error"] for row in results) else 0
+    rows = [[row["node"], f"{row['ms']} ms" if row["ms"] is not None else "-", row["error"]] for row in results]
+    columns = ["NODE", "TIME", "ERROR"]
+    return Result(results, Rows(columns, rows, below="ERROR"), code=1 if any(row["error"] for row in results) else 0)

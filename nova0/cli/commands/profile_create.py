@@ -11,6 +11,7 @@ Example:
 import argparse
 
 from nova0.cli.commands import launch
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -23,16 +24,13 @@ def configure(parser: argparse.ArgumentParser) -> None:
         action.type = None  # The values are stored as text, and `profiles.collect` checks them.
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import say, show_json
     from nova0.cli.servers import application_settings, profiles, servers
 
     application_settings.read_env_files(args)
     wanted = {"name": args.name, "options": profiles.collect(args, launch.configure_server)}
     profile = Cloud.of(args).post("nova0", "/profiles", {"profile": wanted})["profile"]
-    if args.json:
-        show_json(profile)
-    else:
-        say(f"created profile {args.name}: use it with `nova0 launch --profile {servers.typed(args.name)}`")
-    return 0
+    return Result(
+        profile, f"created profile {args.name}: use it with `nova0 launch --profile {servers.typed(args.name)}`"
+    )

@@ -6,6 +6,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -13,16 +15,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="PROFILE", help="profile name or ID")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import say, show_json
     from nova0.cli.servers import profiles
 
     cloud = Cloud.of(args)
     profile = profiles.find(cloud, args.name)
     cloud.delete("nova0", f"/profiles/{profile['id']}")
-    if args.json:
-        show_json(profile)
-    else:
-        say(f"profile {profile['name']} is deleted")
-    return 0
+    return Result(profile, f"profile {profile['name']} is deleted")

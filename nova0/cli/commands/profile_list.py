@@ -8,6 +8,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, Rows
+
 JSON = True
 
 
@@ -15,15 +17,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """The command has no options of its own."""
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import show_json, show_table
     from nova0.cli.servers import profiles
 
     found = Cloud.of(args).get("nova0", "/profiles")["profiles"]
-    if args.json:
-        show_json(found)
-    else:
-        rows = [[one["name"], profiles.described(one)] for one in found]
-        show_table(["NAME", "OPTIONS"], rows, empty="no profiles: create one with `nova0 profile create NAME`")
-    return 0
+    rows = [[one["name"], profiles.described(one)] for one in found]
+    empty = "no profiles: create one with `nova0 profile create NAME`"
+    return Result(found, Rows(["NAME", "OPTIONS"], rows, empty=empty))

@@ -6,6 +6,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Fields, Result
+
 JSON = True
 
 
@@ -13,14 +15,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="PROFILE", help="profile name or ID")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import show_fields, show_json
     from nova0.cli.servers import profiles
 
     profile = profiles.find(Cloud.of(args), args.name)
-    if args.json:
-        show_json(profile)
-        return 0
-    show_fields([("name", profile["name"]), ("id", profile["id"]), ("options", profiles.described(profile))])
-    return 0
+    fields = [("name", profile["name"]), ("id", profile["id"]), ("options", profiles.described(profile))]
+    return Result(profile, Fields(fields))

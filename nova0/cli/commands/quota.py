@@ -18,6 +18,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, Rows
+
 JSON = True
 
 
@@ -28,12 +30,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--reset", action="store_true", help="restore the defaults of all quotas that are not named")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli import near
     from nova0.cli.cloud import project_quotas, workflows
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
-    from nova0.cli.output import show_json, show_table
 
     project, words = args.project, args.limits
     if project and "=" in project:
@@ -52,13 +53,10 @@ def run(args: argparse.Namespace) -> int:
         raise Failure(f"no quota {unknown!r}: {near.instead(unknown, names, '`nova0 quota`')}", code=2)
     if limits := dict.fromkeys(names if args.reset else ()) | wanted:
         quotas = cloud.ask("PUT", "nova0", path, params=query, json={"limits": limits}).json()["quotas"]
-    if args.json:
-        show_json(quotas)
-        return 0
     rows = [
         [one["name"], one["service"], one["used"], "unlimited" if one["limit"] < 0 else one["limit"]]
         for one in quotas
         if not limits or one["name"] in limits
     ]
-    show_table(["QUOTA", "SERVICE", "USED", "LIMIT"], [["-" if cell is None else cell for cell in row] for row in rows])
-    return 0
+    cells = [["-" if cell is None else cell for cell in row] for row in rows]
+    return Result(quotas, Rows(["QUOTA", "SERVICE", "USED", "LIMIT"], cells))

@@ -12,6 +12,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -24,13 +26,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--hosts", action="store_true", help="include the current hosts")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     import json
     import os
 
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.machine import settings
-    from nova0.cli.output import show_json
 
     since = moment(args.since)
     settings.load(args)
@@ -42,12 +43,12 @@ def run(args: argparse.Namespace) -> int:
         page = admin.get("nova0", "/schedule/load", since=since, marker=page["next"])
         servers += page["servers"]
     events += in_order(servers, since)
-    if args.json:
-        show_json(events)
-    else:
+
+    def print_text() -> None:
         for event in events:
             print(json.dumps(event, separators=(",", ":")))
-    return 0
+
+    return Result(events, print_text)
 
 
 def moment(text: str | None) -> float:

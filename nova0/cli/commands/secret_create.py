@@ -8,6 +8,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -18,16 +20,14 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli import credential_files
     from nova0.cli.cloud import key_manager
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
-    from nova0.cli.output import show_result
 
     cloud = Cloud.of(args)
     if args.name and key_manager.listed(cloud, name=args.name):
         raise Failure(f"a secret named {args.name!r} already exists: choose another name")
     secret = key_manager.store(cloud, args.name, credential_files.payload(args.file))
-    show_result(args, secret, f"{args.name} is stored as {secret['secret_ref']}")
-    return 0
+    return Result(secret, f"{args.name} is stored as {secret['secret_ref']}")

@@ -8,6 +8,9 @@ Example:
 """
 
 import argparse
+from functools import partial
+
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -17,24 +20,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> int:
-    from nova0.cli.asking import confirm
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import key_manager
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.failure import Failure
-    from nova0.cli.output import say, show_json
+    from nova0.cli.deleting import delete_named
 
     cloud = Cloud.of(args)
-    try:
-        found = [key_manager.find(cloud, name) for name in args.name]
-    except Failure as failure:
-        raise Failure(f"{failure.message}; nothing was deleted") from failure
-    names = {one["id"]: one["name"] or one["id"] for one in found}
-    confirm(f"Permanently delete {', '.join(names.values())}?", args.yes)
-    for id, name in names.items():
-        cloud.delete(key_manager.SERVICE, f"/secrets/{id}")
-        if not args.json:
-            say(f"{name} is deleted")
-    if args.json:
-        show_json({"removed": list(names)})
-    return 0
+    return delete_named(
+        args, partial(key_manager.find, cloud), lambda id: cloud.delete(key_manager.SERVICE, f"/secrets/{id}")
+    )

@@ -8,6 +8,8 @@ Example:
 import argparse
 import sys
 
+from nova0.cli.output import Fields, Result
+
 JSON = True
 
 
@@ -16,11 +18,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--payload", action="store_true", help="print only the stored bytes")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result | int:
     from nova0.cli.cloud import key_manager
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
-    from nova0.cli.output import show_details
 
     if args.payload and args.json:
         raise Failure("--payload cannot be combined with --json", code=2)
@@ -28,8 +29,7 @@ def run(args: argparse.Namespace) -> int:
     secret = key_manager.find(cloud, args.name)
     if not args.payload:
         keys = ("name", "id", "secret_ref", "secret_type", "algorithm", "created", "expiration")
-        show_details(args, secret, [(key.replace("_", " "), secret[key]) for key in keys])
-        return 0
+        return Result(secret, Fields((key.replace("_", " "), secret[key]) for key in keys))
     data = cloud.ask("GET", key_manager.SERVICE, f"/secrets/{secret['id']}/payload", headers={"Accept": "*/*"}).content
     if sys.stdout.isatty():  # `print` escapes the control characters.
         print(data.decode(errors="backslashreplace").removesuffix("\n"))

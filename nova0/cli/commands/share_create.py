@@ -17,6 +17,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, say
+
 JSON = True
 
 
@@ -30,11 +32,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--read-only", action="store_true", help="let no server write to the directory")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import workflows
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
-    from nova0.cli.output import say, show_json
     from nova0.cli.servers import servers
     from nova0.objects.share import NESTING
 
@@ -52,10 +53,11 @@ def run(args: argparse.Namespace) -> int:
             raise Failure(f"choose the host with --host: {', '.join(hosts) or 'there is none yet'}", code=2)
         body["host"] = args.host or hosts[0]
     share = cloud.post("nova0", "/shares", {"share": body | {"project_id": project["id"]}})["share"]
-    if args.json:
-        show_json(share)
-    elif share["kind"] == NESTING:
-        say(f"{project['name']} may use nesting: nova0 launch debian NAME --container --nesting")
-    else:
-        say(f"{args.name} is shared with {project['name']}: nova0 share attach {args.name} SERVER")
-    return 0
+
+    def print_text() -> None:
+        if share["kind"] == NESTING:
+            say(f"{project['name']} may use nesting: nova0 launch debian NAME --container --nesting")
+        else:
+            say(f"{args.name} is shared with {project['name']}: nova0 share attach {args.name} SERVER")
+
+    return Result(share, print_text)

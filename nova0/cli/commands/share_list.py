@@ -8,6 +8,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, Rows
+
 JSON = True
 
 
@@ -15,14 +17,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """Add no options."""
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import workflows
-    from nova0.cli.output import show_json, show_table
 
     shares = workflows.connect(args).get("nova0", "/shares")["shares"]
-    if args.json:
-        show_json(shares)
-        return 0
     rows = [
         [
             *(one[key] or "-" for key in ("name", "kind", "host", "source")),
@@ -32,5 +30,4 @@ def run(args: argparse.Namespace) -> int:
         for one in shares
     ]
     empty = "no shares: an administrator creates one with `nova0 share create NAME SOURCE`"
-    show_table(["NAME", "KIND", "HOST", "SOURCE", "ACCESS", "SERVERS"], rows, empty=empty)
-    return 0
+    return Result(shares, Rows(["NAME", "KIND", "HOST", "SOURCE", "ACCESS", "SERVERS"], rows, empty=empty))

@@ -7,6 +7,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -14,13 +16,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NAME", help="share name or ID")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import workflows
-    from nova0.cli.output import show_result
     from nova0.cli.servers import servers
 
     cloud = workflows.connect(args)
     share = servers.chosen(cloud.get("nova0", "/shares")["shares"], args.name, "share")
     cloud.delete("nova0", f"/shares/{share['id']}")
-    show_result(args, {"removed": [share["id"]]}, f"{share['name']} is no longer shared")
-    return 0
+    return Result({"removed": [share["id"]]}, f"{share['name']} is no longer shared")

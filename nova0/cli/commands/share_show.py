@@ -6,6 +6,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Fields, Result
+
 JSON = True
 
 
@@ -13,9 +15,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="SHARE", help="share name or ID")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import workflows
-    from nova0.cli.output import show_details
     from nova0.cli.servers import servers
 
     share = servers.chosen(workflows.connect(args).get("nova0", "/shares")["shares"], args.name, "share")
@@ -24,5 +25,4 @@ def run(args: argparse.Namespace) -> int:
     for one in share["attachments"]:
         place = f" at {one['path']}" if one["path"] else ""
         fields.append(("server", f"{one['server']}{place}{' (read-only)' if one['read_only'] else ''}"))
-    show_details(args, share, fields)
-    return 0
+    return Result(share, Fields(fields))

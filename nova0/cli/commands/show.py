@@ -16,6 +16,8 @@ import argparse
 from collections.abc import Iterator
 from typing import Any
 
+from nova0.cli.output import Fields, Result
+
 JSON = True
 
 
@@ -24,18 +26,13 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--secrets", action="store_true", help="show the hidden values of an OCI container")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import show_fields, show_json
     from nova0.cli.servers import details, servers
 
     cloud = Cloud.of(args)
     shown = details.collect(cloud, servers.find(cloud, args.server)["id"], with_secrets=args.secrets)
-    if args.json:
-        show_json(shown)
-        return 0
-    show_fields(_lines(shown))
-    return 0
+    return Result(shown, Fields(_lines(shown)))
 
 
 def _lines(server: dict[str, Any]) -> Iterator[tuple[str, str | None]]:

@@ -8,6 +8,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, Rows
+
 JSON = True
 
 
@@ -15,11 +17,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("server", nargs="?", metavar="SERVER", help="server name or ID (default: all servers)")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli import terminal
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
-    from nova0.cli.output import show_json, show_table
     from nova0.cli.servers import servers, snapshots
 
     cloud, found, status = Cloud.of(args), [], 0
@@ -32,10 +33,6 @@ def run(args: argparse.Namespace) -> int:
         except Failure as error:  # The server's cell may be unreachable.
             terminal.complain(f"the snapshots of {server['name']} are not listed: {error}")
             status = 1
-    if args.json:
-        show_json(found)
-        return status
     rows = [[one["server"], one["name"], one["status"], one["created_at"], len(one["volumes"])] for one in found]
     empty = "no snapshots: take one with `nova0 snapshot create SERVER`"
-    show_table(["SERVER", "NAME", "STATUS", "CREATED", "VOLUMES"], rows, empty=empty)
-    return status
+    return Result(found, Rows(["SERVER", "NAME", "STATUS", "CREATED", "VOLUMES"], rows, empty=empty), code=status)

@@ -6,6 +6,7 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Fields, Result
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -16,14 +17,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NAME", help="snapshot name")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import show_details
     from nova0.cli.servers import servers, snapshots
 
     cloud = Cloud.of(args)
     server = servers.find(cloud, args.server)
     found = {"server": server["name"], "server_id": server["id"]} | snapshots.find(cloud, server, args.name)
     fields = [(key.removesuffix("_at"), found[key]) for key in ("name", "id", "server", "status", "created_at")]
-    show_details(args, found, [*fields, *(("volume", one) for one in found["volumes"])])
-    return 0
+    return Result(found, Fields([*fields, *(("volume", one) for one in found["volumes"])]))

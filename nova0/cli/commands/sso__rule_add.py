@@ -15,6 +15,7 @@ import sys
 
 from nova0.cli import number
 from nova0.cli.classes import group_class
+from nova0.cli.output import Result, counted
 
 JSON = True
 
@@ -34,10 +35,9 @@ def configure_target(parser: argparse.ArgumentParser) -> None:
     target.add_argument("--own-project", metavar="CLASS", help="class in which each member has a project CLASS-USER")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result | int:
     from nova0.cli.cloud import providers
     from nova0.cli.failure import Failure
-    from nova0.cli.output import counted, say, show_json
 
     if args.own_project is not None:
         return group_class.save(args, args.own_project)
@@ -49,9 +49,5 @@ def run(args: argparse.Namespace) -> int:
     rule = saved["rule"]
     for warning in saved.get("warnings", ()):  # Release 0.3.0 sends none.
         print(f"warning: {warning}", file=sys.stderr)
-    if args.json:
-        show_json(rule)
-    else:
-        members = counted(rule["member_count"], "known member")
-        say(f"group {rule['group']} ({members}) has the role {rule['role']} on project {rule['project']}")
-    return 0
+    members = counted(rule["member_count"], "known member")
+    return Result(rule, f"group {rule['group']} ({members}) has the role {rule['role']} on project {rule['project']}")

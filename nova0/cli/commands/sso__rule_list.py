@@ -9,6 +9,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, Rows, age
+
 JSON = True
 
 
@@ -16,25 +18,17 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """The command has no options of its own."""
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.classes.members import CLASSES
     from nova0.cli.cloud import providers
-    from nova0.cli.output import age, show_json, show_table
 
     admin = providers.administrator(args)
     found = admin.get("identity", providers.RULES) | admin.get("identity", CLASSES)
-    if args.json:
-        show_json(found)
-        return 0
     for one in found["classes"]:
         limits = one["quotas"] | {"expires": one["expires_at"], "lifetime": one["lifetime"] and age(one["lifetime"])}
         one["limits"] = ", ".join(f"{key}={value}" for key, value in limits.items() if value is not None)
         one["project"] = f"{one['name']}-USER"
     keys = ("provider", "group", "member_count", "role", "project", "limits")
     rows = [[one.get(key, "") for key in keys] for one in found["rules"] + found["classes"]]
-    show_table(
-        ["PROVIDER", "GROUP", "MEMBERS", "ROLE", "PROJECT", "LIMITS"],
-        rows,
-        "no rules: add one with `nova0 sso-rule add`",
-    )
-    return 0
+    empty = "no rules: add one with `nova0 sso-rule add`"
+    return Result(found, Rows(["PROVIDER", "GROUP", "MEMBERS", "ROLE", "PROJECT", "LIMITS"], rows, empty))

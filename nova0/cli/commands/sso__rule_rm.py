@@ -9,6 +9,7 @@ import argparse
 
 from nova0.cli.classes import group_class
 from nova0.cli.commands import sso__rule_add
+from nova0.cli.output import Result, counted
 
 JSON = True
 
@@ -19,13 +20,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--role", metavar="ROLE", help="delete only the rule with this role")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from urllib.parse import quote
 
     from nova0.cli.classes.members import CLASSES
     from nova0.cli.cloud import providers
     from nova0.cli.failure import Failure
-    from nova0.cli.output import counted, say, show_json
 
     admin = providers.administrator(args)
     if args.project is None:
@@ -45,8 +45,4 @@ def run(args: argparse.Namespace) -> int:
             admin.delete("identity", f"{CLASSES}/{quote(one['name'])}")
         else:
             admin.delete("identity", "/projects/{project_id}/groups/{group_id}/roles/{role_id}".format(**one))
-    if args.json:
-        show_json(found)
-    else:
-        say(f"deleted {counted(len(found), 'rule')} of group {args.group}")
-    return 0
+    return Result(found, f"deleted {counted(len(found), 'rule')} of group {args.group}")

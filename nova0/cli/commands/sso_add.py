@@ -15,6 +15,8 @@ Example:
 import argparse
 import sys
 
+from nova0.cli.output import Result
+
 JSON = True
 _SETTINGS = (
     "issuer",
@@ -72,13 +74,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--verify-client", choices=("yes", "no"), help="test the client ID and secret (default: yes)")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from urllib.parse import quote
 
     from nova0.cli import credential_files
     from nova0.cli.cloud import providers
     from nova0.cli.failure import Failure
-    from nova0.cli.output import show_json
 
     admin = providers.administrator(args)
     existing = admin.get("identity", providers.PROVIDERS)["providers"]
@@ -102,16 +103,18 @@ def run(args: argparse.Namespace) -> int:
     saved = admin.ask("PUT", "identity", path, json={"provider": wanted}, within_s=providers.CHECK_TIMEOUT_S).json()
     for warning in saved["warnings"]:
         print(f"warning: {warning}", file=sys.stderr)
-    if args.json:
-        show_json(saved)
-        return 0
-    print(f"saved the provider {args.name}")
-    for uri in saved["redirect_uris"]:
-        print(f"register this redirect address: {uri}")
-    if not old:
-        print("give its users access with `nova0 sso-rule add`")
-        print(f"some providers keep confirming removed users: run `nova0 sso set {args.name} --max-session-age 30d`")
-    return 0
+
+    def print_text() -> None:
+        print(f"saved the provider {args.name}")
+        for uri in saved["redirect_uris"]:
+            print(f"register this redirect address: {uri}")
+        if not old:
+            print("give its users access with `nova0 sso-rule add`")
+            print(
+                f"some providers keep confirming removed users: run `nova0 sso set {args.name} --max-session-age 30d`"
+            )
+
+    return Result(saved, print_text)
 
 
 def _words(text: str) -> list[str]:

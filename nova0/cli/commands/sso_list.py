@@ -8,6 +8,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, Rows
+
 JSON = True
 
 
@@ -15,18 +17,14 @@ def configure(parser: argparse.ArgumentParser) -> None:
     """The command has no options of its own."""
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import providers
-    from nova0.cli.output import show_json, show_table
 
     found = providers.administrator(args).get("identity", providers.PROVIDERS)["providers"]
-    if args.json:
-        show_json(found)
-    else:
-        rows = [
-            [one["id"], one["kind"], one["domain"], one["active_users"], providers.status(one), one["error"]]
-            for one in found
-        ]
-        empty = "no identity providers: add one with `nova0 sso add` or `nova0 ldap add`"
-        show_table(["NAME", "TYPE", "DOMAIN", "ACTIVE USERS", "STATUS", "ERROR"], rows, empty, below="ERROR")
-    return 0
+    rows = [
+        [one["id"], one["kind"], one["domain"], one["active_users"], providers.status(one), one["error"]]
+        for one in found
+    ]
+    empty = "no identity providers: add one with `nova0 sso add` or `nova0 ldap add`"
+    columns = ["NAME", "TYPE", "DOMAIN", "ACTIVE USERS", "STATUS", "ERROR"]
+    return Result(found, Rows(columns, rows, empty, below="ERROR"))

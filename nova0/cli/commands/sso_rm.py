@@ -10,6 +10,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, counted
+
 JSON = True
 
 
@@ -18,17 +20,15 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.asking import confirm
     from nova0.cli.cloud import providers
-    from nova0.cli.output import counted, say, show_json
 
     admin = providers.administrator(args)
     found = admin.get("identity", providers.path(args.name))["provider"]
     confirm(f"Remove {args.name} with its rules, and suspend {counted(found['active_users'], 'user')}?", args.yes)
     admin.delete("identity", providers.path(args.name))
-    if args.json:
-        show_json({"id": found["id"], "suspended_users": found["users"]})
-    else:
-        say(f"provider {args.name} is removed; its {found['users']} users are suspended, and their projects remain")
-    return 0
+    return Result(
+        {"id": found["id"], "suspended_users": found["users"]},
+        f"provider {args.name} is removed; its {found['users']} users are suspended, and their projects remain",
+    )

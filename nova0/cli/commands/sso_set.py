@@ -10,6 +10,7 @@ Example:
 import argparse
 
 from nova0.cli import number
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -36,10 +37,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import providers
     from nova0.cli.failure import Failure
-    from nova0.cli.output import say, show_json
 
     minutes, rest = divmod(args.authorization_ttl or 0, 60)
     if rest:
@@ -55,8 +55,4 @@ def run(args: argparse.Namespace) -> int:
     answer = providers.administrator(args).ask(
         "PATCH", "identity", providers.path(args.name), json={"provider": wanted}
     )
-    if args.json:
-        show_json(answer.json()["provider"])
-    else:
-        say(f"provider {args.name} is updated")
-    return 0
+    return Result(answer.json()["provider"], f"provider {args.name} is updated")

@@ -6,6 +6,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Fields, Result
+
 JSON = True
 
 
@@ -13,14 +15,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NAME", help="name of the provider")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import providers
-    from nova0.cli.output import show_fields, show_json
 
     found = providers.administrator(args).get("identity", providers.path(args.name))["provider"]
-    if args.json:
-        show_json(found)
-        return 0
     fields = {
         "name": found["id"],
         "type": found["kind"],
@@ -37,5 +35,4 @@ def run(args: argparse.Namespace) -> int:
     for key, value in found["settings"].items():
         text = " ".join(map(str, value)) if isinstance(value, list) else value
         fields[key.replace("_", " ")] = "(PEM; see --json)" if "-----BEGIN" in str(text) else text
-    show_fields(fields.items())
-    return 0
+    return Result(found, Fields(fields.items()))

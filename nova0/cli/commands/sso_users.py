@@ -11,6 +11,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, Rows
+
 JSON = True
 
 
@@ -19,19 +21,14 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("user", nargs="?", default="", metavar="USER", help="show only this user")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import providers
-    from nova0.cli.output import show_json, show_table
 
     found = providers.administrator(args).get("identity", f"{providers.path(args.name)}/accounts", name=args.user)[
         "accounts"
     ]
-    if args.json:
-        show_json(found)
-        return 0
     rows = []
     for one in found:
         state = "suspended" if one["reason"] else "checked" if one["is_checked"] else "unchecked"
         rows.append([one["name"], state, one["valid_until"] or "-", ", ".join(one["groups"]), one["reason"]])
-    show_table(["NAME", "STATE", "VALID UNTIL", "GROUPS", "REASON"], rows, "no users", below="REASON")
-    return 0
+    return Result(found, Rows(["NAME", "STATE", "VALID UNTIL", "GROUPS", "REASON"], rows, "no users", below="REASON"))

@@ -7,6 +7,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, say
+
 JSON = True
 
 
@@ -14,16 +16,16 @@ def configure(parser: argparse.ArgumentParser) -> None:
     pass
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.machine import mesh_door
-    from nova0.cli.output import say, show_json
 
     with mesh_door.local_node(args, ("controller",)) as node:
         problem = node.ask("redundancy.remove_standby", 600.0)
-    if args.json:
-        show_json({"copy_deleted": not problem, "problem": problem or None})
-    elif problem:
-        say(f"copying has stopped, but the standby still has the keys ({problem}): delete its standby/ directory")
-    else:
-        say("the standby has deleted its copy")
-    return 0
+
+    def print_text() -> None:
+        if problem:
+            say(f"copying has stopped, but the standby still has the keys ({problem}): delete its standby/ directory")
+        else:
+            say("the standby has deleted its copy")
+
+    return Result({"copy_deleted": not problem, "problem": problem or None}, print_text)

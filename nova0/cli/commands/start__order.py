@@ -11,6 +11,7 @@ Example:
 import argparse
 
 from nova0.cli import number
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -23,9 +24,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import show_result
     from nova0.cli.servers import servers
     from nova0.objects.server_properties import START_DELAY, START_ORDER
 
@@ -38,5 +38,4 @@ def run(args: argparse.Namespace) -> int:
     delay = f", and the next server starts {args.delay} s later" if args.delay else ""
     position = None if args.position == "none" else int(args.position)
     result = {"id": server["id"], "name": server["name"], "position": position, "delay_s": args.delay}
-    show_result(args, result, f"{server['name']} has the start order {args.position}{delay}")
-    return 0
+    return Result(result, f"{server['name']} has the start order {args.position}{delay}")

@@ -20,6 +20,8 @@ from __future__ import annotations
 import argparse
 from typing import TYPE_CHECKING
 
+from nova0.cli.output import Result, show_table
+
 if TYPE_CHECKING:
     from nova0.controller.db.sql.connection import Connection
     from nova0.drivers.findings import Finding
@@ -31,12 +33,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
     pass
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from dataclasses import asdict
     from pathlib import Path
 
     from nova0.cli.machine import settings
-    from nova0.cli.output import show_json, show_table
     from nova0.cli.store import access
     from nova0.drivers.findings import BLOCKS
 
@@ -44,12 +45,16 @@ def run(args: argparse.Namespace) -> int:
         findings = [_schema(store)]
         findings += [_work(store), _policy(), _hosts(store)] if findings[0].level != BLOCKS else []
     findings.append(_nodes(args))
-    if args.json:
-        show_json([asdict(finding) for finding in findings])
-    else:
+
+    def print_text() -> None:
         rows = [[finding.subject, finding.level, finding.found, finding.remedy] for finding in findings]
         show_table(["CHECK", "STATE", "DETAIL", "REMEDY"], rows, below="REMEDY")
-    return 1 if any(finding.level == BLOCKS for finding in findings) else 0
+
+    return Result(
+        [asdict(finding) for finding in findings],
+        print_text,
+        code=1 if any(finding.level == BLOCKS for finding in findings) else 0,
+    )
 
 
 def _schema(store: Connection) -> Finding:

@@ -14,6 +14,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Progress, Result
+
 JSON = True
 
 
@@ -22,9 +24,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("target", metavar="TARGET", help="a new file, or the URL of an empty database")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.machine import processes, settings
-    from nova0.cli.output import Progress, show_json
     from nova0.cli.store import access
     from nova0.controller.db.backends import factory
     from nova0.controller.db.transfer import copying
@@ -42,12 +43,13 @@ def run(args: argparse.Namespace) -> int:
     finally:
         progress.end()
     store_id = copied.store.store_id
-    if args.json:
-        show_json({"store_id": store_id, "rows": copied.rows, "written": copied.written, "in_use": in_use})
-        return 0
-    print(f"copied database {store_id[:8]} to {target.shown}: {copied.rows} rows, all verified")
-    if in_use:
-        print(
-            "a controller is running, and its later writes are not in the copy. To move a cloud, run `nova0 down` first"
-        )
-    return 0
+
+    def print_text() -> None:
+        print(f"copied database {store_id[:8]} to {target.shown}: {copied.rows} rows, all verified")
+        if in_use:
+            print(
+                "a controller is running, and its later writes are not in the copy. "
+                "To move a cloud, run `nova0 down` first"
+            )
+
+    return Result({"store_id": store_id, "rows": copied.rows, "written": copied.written, "in_use": in_use}, print_text)

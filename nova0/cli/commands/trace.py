@@ -17,6 +17,8 @@ Example:
 import argparse
 from typing import Any
 
+from nova0.cli.output import Result, say, show_table
+
 JSON = True
 
 
@@ -27,12 +29,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--svg", metavar="FILE", help="write a sequence diagram to FILE, overwriting it if it exists")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     import re
 
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
-    from nova0.cli.output import show_json
     from nova0.cli.servers import servers
 
     cloud, request_id = Cloud.of(args), args.what
@@ -50,15 +51,10 @@ def run(args: argparse.Namespace) -> int:
                 file.write(diagram)
         except OSError as error:
             raise Failure(f"{args.svg}: {error.strerror}") from error
-    if args.json:
-        show_json(trace)
-    else:
-        _show(trace)
-    return 0
+    return Result(trace, lambda: _show(trace))
 
 
 def _show(trace: dict[str, Any]) -> None:
-    from nova0.cli.output import say, show_table
 
     columns = ["START MS", "TOOK MS", "TO", "STEP"]
     more = [key for key in ("host", "error") if any(span[key] for span in trace["spans"])]

@@ -15,6 +15,8 @@ from __future__ import annotations
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -23,13 +25,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--password", action="store_true", help="also print the password")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     import socket
     from urllib.parse import urlsplit
 
     from nova0.cli.cloud.cloud import LOGIN_KEY, Cloud
     from nova0.cli.cluster import tls
-    from nova0.cli.output import show_json
 
     cloud = Cloud.of(args, "nova0-admin" if args.admin else None)
     url = cloud.endpoint("nova0").removesuffix("nova0/v1")
@@ -39,27 +40,28 @@ def run(args: argparse.Namespace) -> int:
         facts["password"] = cloud.configured_password()
     if parts.scheme == "https" and cloud.entry.get("cacert"):
         facts["fingerprint"] = _fingerprint(parts.hostname or "", parts.port or 443, cloud.entry["cacert"])
-    if args.json:
-        show_json(facts)
-        return 0
-    print(url)
-    if args.password:
-        print(f"user: {facts['user']}\npassword: {facts['password'] or '(your clouds.yaml has none)'}")
-    elif LOGIN_KEY in cloud.entry:
-        print(f"user: {facts['user']} (sign in with your identity provider)")
-    else:
-        print(f"user: {facts['user']} (`nova0 {args.command} {'--admin ' * args.admin}--password` prints the password)")
-    if facts.get("fingerprint"):
-        print(
-            "the browser will show a certificate warning; continue only if the SHA-256 fingerprint "
-            f"is\n{facts['fingerprint']}"
-        )
-        for trusted in tls.acme_urls(args, url):
-            print(f"to avoid the warning, open {trusted}/")
-    if parts.hostname == "127.0.0.1":
-        forwarded = f"{parts.port}:127.0.0.1:{parts.port}"
-        print(f"from another machine: ssh -L {forwarded} {socket.gethostname()}, then open the same URL")
-    return 0
+
+    def print_text() -> None:
+        print(url)
+        if args.password:
+            print(f"user: {facts['user']}\npassword: {facts['password'] or '(your clouds.yaml has none)'}")
+        elif LOGIN_KEY in cloud.entry:
+            print(f"user: {facts['user']} (sign in with your identity provider)")
+        else:
+            command = f"nova0 {args.command} {'--admin ' * args.admin}--password"
+            print(f"user: {facts['user']} (`{command}` prints the password)")
+        if facts.get("fingerprint"):
+            print(
+                "the browser will show a certificate warning; continue only if the SHA-256 fingerprint "
+                f"is\n{facts['fingerprint']}"
+            )
+            for trusted in tls.acme_urls(args, url):
+                print(f"to avoid the warning, open {trusted}/")
+        if parts.hostname == "127.0.0.1":
+            forwarded = f"{parts.port}:127.0.0.1:{parts.port}"
+            print(f"from another machine: ssh -L {forwarded} {socket.gethostname()}, then open the same URL")
+
+    return Result(facts, print_text)
 
 
 def _fingerprint(host: str, port: int, ca_file: str) -> str:

@@ -9,6 +9,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -16,9 +18,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("host", metavar="HOST", help="host name, as shown by `nova0 agents`")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.operations import moving
-    from nova0.cli.output import show_result
     from nova0.cli.volumes import migrating
 
     cloud = moving.administrator(args)
@@ -26,9 +27,7 @@ def run(args: argparse.Namespace) -> int:
     moving.set_service(cloud, args.host, "enable")
     migrating.enable_pools(cloud, args.host)
     when = f" after `nova0 fence --undo {args.host}`" if service["forced_down"] else ""
-    show_result(
-        args,
+    return Result(
         {"host": args.host, "state": service["state"], "fenced": service["forced_down"]},
         f"{args.host} accepts servers again{when or ('' if service['state'] == 'up' else ' once it is up')}",
     )
-    return 0

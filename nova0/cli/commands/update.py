@@ -21,6 +21,7 @@ import argparse
 from typing import TYPE_CHECKING, Any
 
 from nova0.cli import number
+from nova0.cli.output import Progress, Result, say, show_json
 
 if TYPE_CHECKING:
     from nova0.cli.cloud.cloud import Cloud
@@ -44,11 +45,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--registry-user", metavar="USER", help="log in to the registry")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result | int:
     from nova0.cli.cloud import workflows
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
-    from nova0.cli.output import Progress, say, show_json, show_result
     from nova0.cli.servers import application_settings, applications, servers
     from nova0.objects import oci
 
@@ -63,8 +63,7 @@ def run(args: argparse.Namespace) -> int:
         login = applications.login_of(args.registry_user)
         latest = applications.latest(cloud, server, application, args.image, login)
         if latest.is_current:
-            show_result(args, shown | {"outcome": "current"}, f"{name} is up to date: it runs {latest.described}")
-            return 0
+            return Result(shown | {"outcome": "current"}, f"{name} is up to date: it runs {latest.described}")
     body = {"server_id": server["id"], "roll_back": args.rollback, "with_volumes": not args.no_volumes}
     body |= {"discard_data": _may_discard(args, name, application["unmounted_volumes"])}
     body |= {"watch_s": args.watch} if args.watch else {}

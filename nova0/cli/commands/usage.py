@@ -11,6 +11,8 @@ Example:
 import argparse
 import datetime
 
+from nova0.cli.output import Result, show_table
+
 JSON = True
 _COLUMNS = {
     "server_hours": "SERVER-H",
@@ -36,12 +38,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--all", action="store_true", help="show all projects (admin only)")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from collections import defaultdict
     from typing import Any
 
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import show_json, show_table
 
     cloud = Cloud.of(args, "nova0-admin" if args.all else None)
     now = datetime.datetime.now(datetime.UTC).replace(tzinfo=None)
@@ -55,11 +56,11 @@ def run(args: argparse.Namespace) -> int:
     answer = cloud.ask("GET", "compute", path, params=span, headers=whole).json()
     for one in filter(None, answer["tenant_usages"] if args.all else [answer["tenant_usage"]]):
         used[one["tenant_id"]] |= {"server_hours": one["total_hours"], "vcpu_hours": one["total_vcpus_usage"]}
-    if args.json:
-        show_json([one | {"project_id": id} for id, one in used.items()])
-        return 0
-    projects = cloud.get("identity", "/projects" if args.all else "/auth/projects")["projects"]
-    names = {one["id"]: one["name"] for one in projects}
-    rows = sorted([names.get(id, id), *(f"{one[key]:.1f}" for key in _COLUMNS)] for id, one in used.items())
-    show_table(["PROJECT", *_COLUMNS.values()], rows, empty="no usage in this period")
-    return 0
+
+    def print_text() -> None:
+        projects = cloud.get("identity", "/projects" if args.all else "/auth/projects")["projects"]
+        names = {one["id"]: one["name"] for one in projects}
+        rows = sorted([names.get(id, id), *(f"{one[key]:.1f}" for key in _COLUMNS)] for id, one in used.items())
+        show_table(["PROJECT", *_COLUMNS.values()], rows, empty="no usage in this period")
+
+    return Result([one | {"project_id": id} for id, one in used.items()], print_text)

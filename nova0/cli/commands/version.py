@@ -8,6 +8,8 @@ Example:
 import argparse
 import platform
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -15,11 +17,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     pass
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from importlib import metadata
 
     from nova0 import __version__
-    from nova0.cli.output import show_json
 
     facts = {"nova0": __version__, "Python": platform.python_version()}
     for name in ("libvirt-python", "pyzmq", "gevent"):
@@ -27,8 +28,4 @@ def run(args: argparse.Namespace) -> int:
             facts[name] = metadata.version(name)
         except metadata.PackageNotFoundError:
             facts[name] = "not installed"
-    if args.json:
-        show_json(facts)
-    else:
-        print(", ".join(f"{name} {version}" for name, version in facts.items()))
-    return 0
+    return Result(facts, lambda: print(", ".join(f"{name} {version}" for name, version in facts.items())))

@@ -9,6 +9,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, age, show_table
+
 JSON = True
 
 
@@ -19,10 +21,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result | int:
     from nova0.cli.asking import confirm
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import age, show_json, show_table
     from nova0.cli.servers import host_view
     from nova0.cli.volumes.volumes import SERVICE, find, name_of, tell
 
@@ -34,21 +35,21 @@ def run(args: argparse.Namespace) -> int:
         return tell(args, {"id": id, "status": "deleted"}, f"backup {args.rm} is deleted")
     only = {"volume_id": find(cloud, args.volume)["id"]} if args.volume else {}
     found = list(cloud.pages(SERVICE, "/backups/detail", "backups", **only))
-    if args.json:
-        show_json(found)
-        return 0
-    names = {one["id"]: name_of(one) for one in cloud.pages(SERVICE, "/volumes", "volumes")}
-    rows = [
-        [
-            name_of(one),
-            one["status"],
-            f"{one['size']} GiB",
-            "incremental" if one["is_incremental"] else "full",
-            names.get(one["volume_id"], "(gone)"),
-            age(host_view.age_s(one["created_at"].partition(".")[0] + "Z")),
+
+    def print_text() -> None:
+        names = {one["id"]: name_of(one) for one in cloud.pages(SERVICE, "/volumes", "volumes")}
+        rows = [
+            [
+                name_of(one),
+                one["status"],
+                f"{one['size']} GiB",
+                "incremental" if one["is_incremental"] else "full",
+                names.get(one["volume_id"], "(gone)"),
+                age(host_view.age_s(one["created_at"].partition(".")[0] + "Z")),
+            ]
+            for one in found
         ]
-        for one in found
-    ]
-    columns = ["NAME", "STATUS", "SIZE", "KIND", "VOLUME", "AGE"]
-    show_table(columns, rows, empty="no backups: create one with `nova0 volume backup VOLUME`")
-    return 0
+        columns = ["NAME", "STATUS", "SIZE", "KIND", "VOLUME", "AGE"]
+        show_table(columns, rows, empty="no backups: create one with `nova0 volume backup VOLUME`")
+
+    return Result(found, print_text)

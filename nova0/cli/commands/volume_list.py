@@ -11,6 +11,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, age, show_table
+
 JSON = True
 
 
@@ -19,10 +21,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--all", action="store_true", help="include all projects (admin only)")
 
 
-def run(args: argparse.Namespace, volume: str | None = None) -> int:
+def run(args: argparse.Namespace, volume: str | None = None) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
-    from nova0.cli.output import age, show_json, show_table
     from nova0.cli.servers import host_view
     from nova0.cli.volumes.volumes import SERVICE, find, name_of
 
@@ -34,28 +35,30 @@ def run(args: argparse.Namespace, volume: str | None = None) -> int:
     scope |= {"project_id": cloud.project_id} if scope and not args.all else {}
     only = {"volume_id": find(viewer, volume, **scope)["id"]} if volume else {}
     found = list(viewer.pages(SERVICE, f"/{key}/detail", key, sort="name:asc", **scope, **only))
-    if args.json:
-        show_json(found)
-        return 0
-    service, others = (SERVICE, "volumes") if args.snapshots else ("compute", "servers")
-    names = {one["id"]: name_of(one) for one in viewer.pages(service, f"/{others}", others, **scope)}
-    projects = {one["id"]: one["name"] for one in viewer.get("identity", "/projects")["projects"]} if args.all else {}
-    has_hosts = viewer.is_admin and not args.snapshots
-    rows = []
-    for one in found:
-        ids = [one["volume_id"]] if args.snapshots else [each["server_id"] or "-" for each in one["attachments"]]
-        kind = f"{one.get('volume_type')}{' (encrypted)' if one.get('encrypted') else ''}"
-        more = [*([] if args.snapshots else [kind]), ", ".join(names.get(id, id) for id in ids) or "-"]
-        if has_hosts:
-            host, _, pool = (one["os-vol-host-attr:host"] or "-@-").partition("#")[0].partition("@")
-            more += [host, pool]
-        if args.all:
-            owner = one.get("os-vol-tenant-attr:tenant_id") or one["os-extended-snapshot-attributes:project_id"]
-            more.append(projects.get(owner, owner))
-        made = age(host_view.age_s(one["created_at"].partition(".")[0] + "Z"))
-        rows.append([name_of(one), one["status"], f"{one['size']} GiB", *more, made])
-    columns = ["NAME", "STATUS", "SIZE", *(["VOLUME"] if args.snapshots else ["TYPE", "SERVER"])]
-    columns += [*(["HOST", "POOL"] if has_hosts else []), *(["PROJECT"] if args.all else []), "AGE"]
-    making = "snapshot VOLUME" if args.snapshots else "create NAME 10"
-    show_table(columns, rows, empty=f"no {key}: create one with `nova0 volume {making}`")
-    return 0
+
+    def print_text() -> None:
+        service, others = (SERVICE, "volumes") if args.snapshots else ("compute", "servers")
+        names = {one["id"]: name_of(one) for one in viewer.pages(service, f"/{others}", others, **scope)}
+        projects = (
+            {one["id"]: one["name"] for one in viewer.get("identity", "/projects")["projects"]} if args.all else {}
+        )
+        has_hosts = viewer.is_admin and not args.snapshots
+        rows = []
+        for one in found:
+            ids = [one["volume_id"]] if args.snapshots else [each["server_id"] or "-" for each in one["attachments"]]
+            kind = f"{one.get('volume_type')}{' (encrypted)' if one.get('encrypted') else ''}"
+            more = [*([] if args.snapshots else [kind]), ", ".join(names.get(id, id) for id in ids) or "-"]
+            if has_hosts:
+                host, _, pool = (one["os-vol-host-attr:host"] or "-@-").partition("#")[0].partition("@")
+                more += [host, pool]
+            if args.all:
+                owner = one.get("os-vol-tenant-attr:tenant_id") or one["os-extended-snapshot-attributes:project_id"]
+                more.append(projects.get(owner, owner))
+            made = age(host_view.age_s(one["created_at"].partition(".")[0] + "Z"))
+            rows.append([name_of(one), one["status"], f"{one['size']} GiB", *more, made])
+        columns = ["NAME", "STATUS", "SIZE", *(["VOLUME"] if args.snapshots else ["TYPE", "SERVER"])]
+        columns += [*(["HOST", "POOL"] if has_hosts else []), *(["PROJECT"] if args.all else []), "AGE"]
+        making = "snapshot VOLUME" if args.snapshots else "create NAME 10"
+        show_table(columns, rows, empty=f"no {key}: create one with `nova0 volume {making}`")
+
+    return Result(found, print_text)

@@ -9,6 +9,9 @@ Example:
 """
 
 import argparse
+from functools import partial
+
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -19,23 +22,15 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> int:
-    from nova0.cli.asking import confirm
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.failure import Failure
-    from nova0.cli.output import say, show_json
+    from nova0.cli.deleting import delete_named
     from nova0.cli.volumes import volumes
 
     cloud = Cloud.of(args)
-    try:
-        names = {one["id"]: volumes.name_of(one) for one in (volumes.find(cloud, name) for name in args.name)}
-    except Failure as failure:
-        raise Failure(f"{failure.message}; nothing was deleted") from failure
-    confirm(f"Permanently delete {', '.join(names.values())}{' and all snapshots' if args.cascade else ''}?", args.yes)
-    for id, name in names.items():
-        volumes.follow(cloud, args, ("DELETE", f"/volumes/{id}?cascade={args.cascade}"), None, id)
-        if not args.json:
-            say(f"{name} is deleted")
-    if args.json:
-        show_json({"removed": list(names)})
-    return 0
+    return delete_named(
+        args,
+        partial(volumes.find, cloud),
+        lambda id: volumes.follow(cloud, args, ("DELETE", f"/volumes/{id}?cascade={args.cascade}"), None, id),
+        "Permanently delete {names} and all snapshots?" if args.cascade else "Permanently delete {names}?",
+    )

@@ -9,6 +9,7 @@ Example:
 import argparse
 
 from nova0.cli.commands import volume_list
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -19,5 +20,5 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(snapshots=True)
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     return volume_list.run(args, args.volume)

@@ -6,6 +6,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Fields, Result
+
 JSON = True
 
 
@@ -14,13 +16,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--volume", metavar="VOLUME", help="consider only the snapshots of this volume")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import show_details
     from nova0.cli.volumes import volumes
 
     found = volumes.find_snapshot(Cloud.of(args), args.name, args.volume)
     fields = {key: found[key] for key in ("name", "id", "description", "status")}
     fields |= {"size": f"{found['size']} GiB", "volume": found["volume_id"], "created": found["created_at"]}
-    show_details(args, found, fields.items())
-    return 0
+    return Result(found, Fields(fields.items()))

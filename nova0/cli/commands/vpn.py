@@ -14,6 +14,8 @@ Example:
 import argparse
 from typing import Any
 
+from nova0.cli.output import Result, say, show_json, show_table
+
 JSON = True
 
 
@@ -46,11 +48,10 @@ def configure_client(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result | int:
     from nova0.cli.cloud import vpns
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
-    from nova0.cli.output import say, show_json, show_table
 
     if (args.list or args.revoke or args.delete) and (args.output or args.endpoint or args.host):
         raise Failure("--output, --endpoint and --host apply only when adding a client")
@@ -79,13 +80,14 @@ def run(args: argparse.Namespace) -> int:
         file = result["file"]
         line = f"{file} routes {', '.join(result['routes'])} through {result['endpoint']}: connect with "
         line += f"`wg-quick up {file if '/' in file else './' + file}`"
-    if args.json:
-        show_json(result)
-    elif "config" in result:
-        print(result["config"], end="")
-    else:
-        say(line)
-    return 0
+
+    def print_text() -> None:
+        if "config" in result:
+            print(result["config"], end="")
+        else:
+            say(line)
+
+    return Result(result, print_text)
 
 
 def _names(vpn: dict[str, list[dict[str, str]]]) -> str:

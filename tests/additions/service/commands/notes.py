@@ -2,21 +2,23 @@
 
 Example:
     $ nova0 notes
+    TITLE
     shopping
 """
 
 import argparse
 
-JSON = False
+from nova0.cli.output import Result, Rows
+
+JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
     """The command has no arguments."""
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
 
-    for note in Cloud.of(args).get("notes", "/notes")["notes"]:
-        print(note["title"])
-    return 0
+    notes = Cloud.of(args).get("notes", "/notes")["notes"]
+    return Result(notes, Rows(["TITLE"], [[note["title"]] for note in notes], empty="no notes"))
