@@ -9,9 +9,13 @@ import msgspec
 from served import login
 from test_budget import Crowd, crowd_of
 
+from nova0.controller.db.base_table import new_id
 from nova0.controller.db.compute_tables import ActionRow
+from nova0.controller.db.identity_tables import GroupRow, ProjectRow, UserRow
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeBackupRow, VolumeRow, VolumeSnapshotRow
+from nova0.controller.volume.type_tables import VolumeTypeRow
 from tests import stores
 
 PAGES = {  # what -> (its path, what marks one)
@@ -19,7 +23,12 @@ PAGES = {  # what -> (its path, what marks one)
     "ports": ("/network/v2.0/ports", "id"),
     "images": ("/image/v2/images", "id"),
     "instanceActions": ("/v2.1/servers/{}/os-instance-actions", "request_id"),
+    "volumes": ("/volume/v3/volumes/detail", "id"),
+    "snapshots": ("/volume/v3/snapshots/detail", "id"),
+    "backups": ("/volume/v3/backups/detail", "id"),
+    "attachments": ("/volume/v3/attachments", "id"),
 }
+ADMIN_PAGES = {name: (f"/identity/v3/{name}", "id") for name in ("users", "projects", "groups")}
 _ROWS_READ = (  # by this connection, since it last reported
     "SELECT sum(pg_stat_get_xact_tuples_returned(oid)) FROM pg_class WHERE relnamespace = 'public'::regnamespace"
 )
@@ -29,10 +38,23 @@ def crowd_with(place, count) -> Crowd:
     """So many of each of PAGES, all of them demo's."""
     crowd = crowd_of(place, count, 1, 1, images=count)
     crowd.store.write(ActionRow.update(instance_uuid=crowd.servers[0]).execute)
+    crowd.store.write(lambda: add_volumes_and_identities(count))
     if stores.kind() == "postgresql":
-        crowd.store.maintain(lambda: DATABASE.execute_sql("ANALYZE instance_action"))  # as autovacuum will
+        crowd.store.maintain(lambda: DATABASE.execute_sql("ANALYZE"))  # as autovacuum will
     crowd.ask("POST", "/identity/v3/auth/tokens", login("demo", "demo"))
     return crowd
+
+
+def add_volumes_and_identities(count):
+    common = {"project_id": ProjectRow.known("name", "demo").id, "user_id": "u", "size_gb": 1}
+    type_id = VolumeTypeRow.create(name="pages").id
+    for _ in range(count):
+        volume_id = VolumeRow.create(type_id=type_id, zone="nova", **common).id
+        VolumeSnapshotRow.create(volume_id=volume_id, **common)
+        VolumeBackupRow.create(volume_id=volume_id, store="file", **common)
+        VolumeAttachmentRow.create(volume_id=volume_id)
+        for table in (UserRow, ProjectRow, GroupRow):
+            table.create(id=new_id(), name=new_id(), domain_id="default")
 
 
 def count_work(store, work):
@@ -66,7 +88,9 @@ def test_a_page_of_many_rows_reads_no_more_than_one_of_few(tmp_path):
         crowd, work = crowd_with(tmp_path / str(count), count), []
         with closing(crowd.store):
             count_work(crowd.store, work)
-            for name, (path, key) in PAGES.items():
+            for name, (path, key) in (PAGES | ADMIN_PAGES).items():
+                if name in ADMIN_PAGES:
+                    crowd.ask("POST", "/identity/v3/auth/tokens", login("admin", "admin"))
                 path = path.format(crowd.servers[0])
                 listed = msgspec.json.decode(crowd.ask("GET", f"{path}?limit={count // 3}")[1])[name]
                 work.clear()
@@ -75,4 +99,4 @@ def test_a_page_of_many_rows_reads_no_more_than_one_of_few(tmp_path):
                     assert page == listed[start : start + 20]
                 costs.setdefault(name, []).append(sum(work))
     slack = 20 if stores.kind() == "sqlite" else 500  # its planner looks at rows, too
-    assert all(0 < many <= 1.3 * few + slack for few, many in costs.values()), costs
+    assert {name: (few, many) for name, (few, many) in costs.items() if not 0 < many <= 1.3 * few + slack} == {}

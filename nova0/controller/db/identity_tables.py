@@ -41,7 +41,7 @@ class ProjectRow(Table):
 
     class Meta:
         table_name = "project"
-        indexes = ((("domain_id", "name"), True),)
+        indexes = ((("domain_id", "name"), True), (("name", "id"), False))
 
 
 class UserRow(Table):
@@ -75,7 +75,7 @@ class UserRow(Table):
 
     class Meta:
         table_name = "user"
-        indexes = ((("domain_id", "name"), True),)
+        indexes = ((("domain_id", "name"), True), (("name", "id"), False))
 
 
 class GroupRow(Table):
@@ -90,7 +90,7 @@ class GroupRow(Table):
 
     class Meta:
         table_name = "user_group"
-        indexes = ((("domain_id", "name"), True),)
+        indexes = ((("domain_id", "name"), True), (("name", "id"), False))
 
 
 class MembershipRow(Table):

@@ -9,13 +9,14 @@ from nova0.controller.db.changes.publication import Publication
 
 MAX_PROPERTIES = 128  # This limits metadata items, extra specs and QoS keys.
 NO_PROJECT = "migration"  # in place of the project of a migration's target
+_PAGE_INDEXES = ((("project_id", "created_at", "id"), False), (("created_at", "id"), False))
 
 
 class VolumeRow(Table):
     """`status` is Cinder's. `host` and `backend` are its pool, once one is chosen."""
 
     id = CharField(primary_key=True, default=new_id)
-    project_id = CharField(index=True)
+    project_id = CharField()
     user_id = CharField()
     name = CharField(null=True)
     description = CharField(null=True)
@@ -45,6 +46,7 @@ class VolumeRow(Table):
 
     class Meta:
         table_name = "volume"
+        indexes = _PAGE_INDEXES
 
     @property
     def id_in_pool(self) -> str:
@@ -70,7 +72,7 @@ class VolumeSnapshotRow(Table):
 
     id = CharField(primary_key=True, default=new_id)
     volume_id = CharField(index=True)
-    project_id = CharField(index=True)
+    project_id = CharField()
     user_id = CharField()
     name = CharField(null=True)
     description = CharField(null=True)
@@ -91,6 +93,7 @@ class VolumeSnapshotRow(Table):
 
     class Meta:
         table_name = "volume_snapshot"
+        indexes = _PAGE_INDEXES
 
 
 class VolumeBackupRow(Table):
@@ -100,7 +103,7 @@ class VolumeBackupRow(Table):
     volume_id = CharField(index=True)
     snapshot_id = CharField(null=True)
     parent_id = CharField(null=True, index=True)  # of an incremental one
-    project_id = CharField(index=True)
+    project_id = CharField()
     user_id = CharField()
     name = CharField(null=True)
     description = CharField(null=True)
@@ -127,6 +130,7 @@ class VolumeBackupRow(Table):
 
     class Meta:
         table_name = "volume_backup"
+        indexes = _PAGE_INDEXES
 
 
 Stored = VolumeRow | VolumeSnapshotRow | VolumeBackupRow
@@ -171,6 +175,7 @@ class VolumeAttachmentRow(Table):
 
     class Meta:
         table_name = "volume_attachment"
+        indexes = ((("created_at", "id"), False),)
 
 
 class VolumeExportRow(Table):

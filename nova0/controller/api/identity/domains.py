@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller.api.identity.bodies import IMMUTABLE, parse
-from nova0.controller.api.identity.listing import DESCRIPTION, collection, filters, matching, narrowed
+from nova0.controller.api.identity.listing import DESCRIPTION, filters, page
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.identity_tables import DomainRow
@@ -53,16 +53,16 @@ def view(request: Request, row: DomainRow) -> dict[str, Any]:
 
 @route("GET", "/domains", needs="reader", query=filters("name", "enabled"), returns=_LINKS_RESPONSE)
 def index(request: Request) -> dict[str, Any]:
-    return collection(request, "domains", matching(request, [view(request, row) for row in listed(request)]))
+    return page(request, "domains", selected(request), view)
 
 
-def listed(request: Request) -> list[DomainRow]:
-    """Those that the caller may see, by the query's name in any case."""
+def selected(request: Request) -> Any:
+    """Select the domains that the caller may see, and correct the case of the query's name."""
     visible = service.visible(request)
     if asked := request.query.get("name"):
         named = request.store.read(lambda: login.domain_named(asked))
         request.query.values["name"] = [named.name if named else asked]
-    return narrowed(request, visible)
+    return visible
 
 
 @route("GET", "/domains/<domain_id>", needs="any", returns=_DOMAIN_RESPONSE)

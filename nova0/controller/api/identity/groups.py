@@ -6,7 +6,7 @@ from typing import Any
 
 from nova0.controller.api.identity import users
 from nova0.controller.api.identity.bodies import parse
-from nova0.controller.api.identity.listing import DESCRIPTION, REFERENCE, collection, filters, matching, narrowed
+from nova0.controller.api.identity.listing import DESCRIPTION, REFERENCE, filters, page
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.identity_tables import GroupRow
@@ -35,8 +35,7 @@ def view(request: Request, row: GroupRow) -> dict[str, Any]:
 
 @route("GET", "/groups", needs="reader", query=filters("name", "domain_id"), returns=_LINKS_RESPONSE)
 def index(request: Request) -> dict[str, Any]:
-    rows = narrowed(request, service.visible(request))
-    return collection(request, "groups", matching(request, [view(request, row) for row in rows]))
+    return page(request, "groups", service.visible(request), view)
 
 
 @route("GET", "/groups/<group_id>", needs="reader", returns=_GROUP_RESPONSE)
@@ -63,14 +62,12 @@ def delete(request: Request, group_id: str) -> None:
 
 @route("GET", "/groups/<group_id>/users", needs="reader", query=filters(*users.FILTERS), returns=_LINKS_RESPONSE)
 def list_members(request: Request, group_id: str) -> dict[str, Any]:
-    rows = narrowed(request, service.visible_members(request, group_id))
-    return collection(request, "users", matching(request, [users.view(request, row) for row in rows]))
+    return page(request, "users", service.visible_members(request, group_id), users.view, enabled=users.IS_ENABLED)
 
 
 @route("GET", "/users/<user_id>/groups", needs="any", query=filters("name", "domain_id"), returns=_LINKS_RESPONSE)
 def list_of_user(request: Request, user_id: str) -> dict[str, Any]:
-    rows = narrowed(request, service.visible_of_user(request, user_id))
-    return collection(request, "groups", matching(request, [view(request, row) for row in rows]))
+    return page(request, "groups", service.visible_of_user(request, user_id), view)
 
 
 @route("PUT", "/groups/<group_id>/users/<user_id>", needs="manager", success=204)

@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from operator import eq, ge, gt, le, lt, ne
 from typing import Any
 from urllib.parse import parse_qsl, urlencode
 
 from nova0.controller.api import paging
 from nova0.controller.api.request import Request
-from nova0.controller.db.sql.pages import all_of
+from nova0.controller.db.sql.pages import Order, all_of
 from nova0.controller.errors import BadRequest
 from nova0.controller.formats import validation as v
 from nova0.controller.formats.times import seconds_of
 
+View = dict[str, Any]
 TEXT = v.LONG_TEXT
 DESCRIPTION = {**v.LONG_TEXT, "type": ["string", "null"]}
 REFERENCE = {**v.TEXT, "type": ["string", "null"]}  # an id
@@ -27,6 +28,7 @@ _COMPARE: dict[str, Callable[[str, str], bool]] = {
     "endswith": lambda have, want: have.endswith(want),
     "iendswith": lambda have, want: have.lower().endswith(want.lower()),
 }
+_COLUMN_FILTERS = ("name", "domain_id", "default_project_id", "enabled")
 _COMPARE_TIMES = {"lt": lt, "lte": le, "gt": gt, "gte": ge, "eq": eq, "neq": ne}
 
 
@@ -45,14 +47,23 @@ def _is_true(text: str) -> bool:
     return text.lower() not in ("false", "0", "no", "off")
 
 
-def narrowed(request: Request, selection: Any, *conditions: Any) -> list[Any]:
-    """Return the selected rows by name, with the filters that SQL can apply. `matching` applies the others."""
-    table = selection.model
-    exact = [
-        key for key in ("name", "domain_id", "default_project_id") if request.query.get(key) and hasattr(table, key)
-    ]
-    wanted = all_of([*conditions, *(getattr(table, key) == request.query.get(key) for key in exact)])
-    return request.store.read(lambda: list(selection.where(wanted).order_by(table.name, table.id)))
+def page(request: Request, name: str, selection: Any, view: Callable[[Request, Any], View], **computed: Any) -> View:
+    """Return the response for a list of the selected rows, which are sorted by name and paged in SQL.
+
+    `computed` has the SQL expression of each filter that is not simply a column. Substring and time filters run in
+    Python, on all rows after the marker, because the two databases compare case differently.
+    """
+    table, query, limit = selection.model, request.query, _limit(request)
+    columns = {key: getattr(table, key) for key in _COLUMN_FILTERS if hasattr(table, key)} | computed
+    wanted = {key: _is_true(text) if key == "enabled" else text for key in columns if (text := query.get(key))}
+    selection = selection.where(all_of(columns[key] == value for key, value in wanted.items()))
+    order = Order([(table.name, "asc")], table.id)
+
+    def read() -> list[Any]:
+        rows = order.after(selection, order.position(selection, query.get("marker"), missing=404))
+        return list(rows if set(query) - {*paging.QUERY, *wanted} else rows.limit(limit + 1))
+
+    return _envelope(request, name, matching(request, [view(request, row) for row in request.store.read(read)]), limit)
 
 
 def matching(request: Request, views: list[dict[str, Any]]) -> list[dict[str, Any]]:
@@ -85,13 +96,21 @@ def _matches(have: Any, want: str, compare: Callable[[str, str], bool]) -> bool:
 
 def collection(request: Request, name: str, views: list[dict[str, Any]]) -> dict[str, Any]:
     """Return the page of `views` that `limit` and `marker` select, with its links. Without a limit, return all."""
+    limit = _limit(request)
+    remaining = paging.after_marker(views, request.query.get("marker"), lambda view: view["id"], missing=404)
+    return _envelope(request, name, remaining, limit)
+
+
+def _limit(request: Request) -> int:
+    return paging.limit_of(request.query, paging.EVERYTHING) or paging.EVERYTHING
+
+
+def _envelope(request: Request, name: str, remaining: Sequence[View], limit: int) -> View:
     text = request.environ.get("QUERY_STRING")
     link = f"{request.prefix}{request.path}" + (f"?{text}" if text else "")
-    limit = paging.limit_of(request.query, paging.EVERYTHING) or paging.EVERYTHING
-    remaining = paging.after_marker(views, request.query.get("marker"), lambda view: view["id"], missing=404)
-    page, more = paging.cut(remaining, limit)
+    shown, more = paging.cut(remaining, limit)
     following = None
     if more:  # The raw query is used, because some routes remove filters from the parsed one.
         pairs = [pair for pair in parse_qsl(text or "", keep_blank_values=True) if pair[0] != "marker"]
-        following = f"{request.prefix}{request.path}?{urlencode([*pairs, ('marker', page[-1]['id'])])}"
-    return {name: page, "links": {"self": link, "previous": None, "next": following}}
+        following = f"{request.prefix}{request.path}?{urlencode([*pairs, ('marker', shown[-1]['id'])])}"
+    return {name: shown, "links": {"self": link, "previous": None, "next": following}}

@@ -5,6 +5,8 @@ from __future__ import annotations
 from typing import Any
 from urllib.parse import quote
 
+from peewee import fn
+
 from nova0.controller import errors
 from nova0.controller.api.http import connections
 from nova0.controller.api.identity import domains
@@ -13,16 +15,15 @@ from nova0.controller.api.identity.listing import (
     DESCRIPTION,
     REFERENCE,
     TEXT,
-    collection,
     filters,
     flag,
-    matching,
-    narrowed,
+    page,
 )
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.identity_tables import DomainRow, ProjectRow
 from nova0.controller.db.sql.joined import TAG_FILTERS
+from nova0.controller.db.sql.pages import all_of
 from nova0.controller.formats import validation as v
 from nova0.controller.identity.service import projects as service
 
@@ -82,8 +83,10 @@ def index(request: Request) -> dict[str, Any]:
     tagged = [ProjectRow.tags.tag_filter(name, tags) for name, tags in asked.items() if tags]
     if flag(request, "is_domain") and tagged:
         raise errors.BadRequest("is_domain: domains cannot be filtered by tags.")
-    rows = domains.listed(request) if flag(request, "is_domain") else narrowed(request, visible, *tagged)
-    return collection(request, "projects", matching(request, [view(request, row) for row in rows]))
+    if flag(request, "is_domain"):
+        return page(request, "projects", domains.selected(request), view)
+    parent_id = fn.COALESCE(ProjectRow.parent_id, ProjectRow.domain_id)
+    return page(request, "projects", visible.where(all_of(tagged)), view, parent_id=parent_id)
 
 
 _FAMILY = ("parents_as_ids", "parents_as_list", "subtree_as_ids", "subtree_as_list")

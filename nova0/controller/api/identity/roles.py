@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from nova0.controller.api.identity.bodies import IMMUTABLE, parse
-from nova0.controller.api.identity.listing import DESCRIPTION, REFERENCE, TEXT, collection, filters, matching, narrowed
+from nova0.controller.api.identity.listing import DESCRIPTION, REFERENCE, TEXT, collection, filters, page
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.identity_tables import RoleRow
@@ -48,8 +48,7 @@ def view(request: Request, row: RoleRow) -> dict[str, Any]:
 @route("GET", "/roles", needs="reader", query=filters("name") | {"domain_id": TEXT}, returns=_LINKS_RESPONSE)
 def index(request: Request) -> dict[str, Any]:
     domain_id = request.query.values.pop("domain_id", [""])[-1]
-    rows = narrowed(request, service.visible(request, domain_id))
-    return collection(request, "roles", matching(request, [view(request, row) for row in rows]))
+    return page(request, "roles", service.visible(request, domain_id), view)
 
 
 @route("GET", "/roles/<role_id>", needs="reader", returns=_ROLE_RESPONSE)

@@ -14,7 +14,7 @@ from nova0.controller.api.identity.listing import (
     collection,
     filters,
     matching,
-    narrowed,
+    page,
 )
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
@@ -25,6 +25,7 @@ from nova0.controller.identity.attributes import format_expiry
 from nova0.controller.identity.service import users as service
 
 FILTERS = ("name", "domain_id", "enabled", "password_expires_at")
+IS_ENABLED = UserRow.enabled & (UserRow.valid_until.is_null() | (UserRow.valid_until != 0))
 _FEDERATION_FILTERS = {"idp_id": "provider_id", "protocol_id": "protocol_id", "unique_id": "subject"}
 _SWITCH = {"type": ["boolean", "null"]}
 _METHODS = {"type": "array", "maxItems": 16, "items": v.NAME | {"maxLength": 64}}
@@ -92,8 +93,7 @@ def index(request: Request) -> dict[str, Any]:
         from nova0.controller.federation.tables import AccountRow
 
         users = users.where(UserRow.id.in_(AccountRow.select(AccountRow.user_id).filter(**given)))
-    rows = narrowed(request, users)
-    return collection(request, "users", matching(request, [view(request, row) for row in rows]))
+    return page(request, "users", users, view, enabled=IS_ENABLED)
 
 
 @route("GET", "/users/<user_id>", needs="any", returns={"user": dict})

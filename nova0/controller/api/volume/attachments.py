@@ -7,10 +7,13 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from peewee import fn
+
 from nova0.controller.api import paging
 from nova0.controller.api.request import Request
 from nova0.controller.api.volume import values, views
 from nova0.controller.api.volume.service import route
+from nova0.controller.db.sql.pages import Order
 from nova0.controller.errors import BadRequest
 from nova0.controller.formats import validation as v
 from nova0.controller.numbers import whole
@@ -156,17 +159,15 @@ def _listed(request: Request, view: Callable[[Row], dict[str, Any]]) -> dict[str
         raise BadRequest("sort: attachments can be sorted only by created_at:desc.")
 
     def closure() -> dict[str, Any]:
-        selected = Row.select().order_by(Row.created_at.desc(), Row.id)
+        selected = Row.select()
         of_all = context.is_admin and values.flag(request, "all_tenants")
         if project_id := query.get("project_id") if of_all else request.project_id:
-            its = VolumeRow.select(VolumeRow.id).where(VolumeRow.project_id == project_id)
-            selected = selected.where(Row.volume_id.in_(its))
+            volume = VolumeRow.select(VolumeRow.id).where(VolumeRow.id == Row.volume_id)
+            selected = selected.where(fn.EXISTS(volume.where(VolumeRow.project_id == project_id)))
         for name, column in _FILTERS.items():
             if name in query:
                 selected = selected.where(getattr(Row, column) == query.get(name))
-        page, more = paging.cut(
-            paging.after_marker(list(selected), query.get("marker"), lambda row: row.id)[offset:], limit
-        )
+        page, more = Order([(Row.created_at, "desc")], Row.id).page(selected, query.get("marker"), limit, offset=offset)
         query.values.pop("offset", None)  # the next page begins at its marker
         links = paging.compute_links(request, "attachments", page, limit, more, page[-1].id if page else "")
         return {"attachments": [view(row) for row in page]} | links

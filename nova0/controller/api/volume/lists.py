@@ -4,21 +4,26 @@ from __future__ import annotations
 
 import ast
 import operator
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
+from itertools import islice
 from typing import Any
+
+import peewee
 
 from nova0.controller.api import paging
 from nova0.controller.api.request import Request
 from nova0.controller.api.volume import values, views
 from nova0.controller.api.volume.service import route
+from nova0.controller.db.sql.pages import FALSE, TRUE, Order, Position, all_of
 from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.formats import validation as v
 from nova0.controller.formats.times import seconds_of
-from nova0.controller.numbers import whole
+from nova0.controller.numbers import MOST, whole
 from nova0.controller.volume.tables import VolumeBackupRow, VolumeRow, VolumeSnapshotRow
 
 Test = Callable[[Any], bool]
+ColumnTest = tuple[str, Test]  # This is a filter that runs in Python on the values of the named column.
 # The API's names of what is filtered and sorted by, and their columns.
 _SHARED = {name: name for name in ("id", "name", "status", "description", "user_id", "project_id")}
 _SHARED |= {"created_at": "created_at", "updated_at": "updated_at", "display_name": "name", "size": "size_gb"}
@@ -76,7 +81,7 @@ def backups_in_detail(request: Request) -> dict[str, Any]:
     returns={"volume-summary": object},
 )
 def summary(request: Request) -> dict[str, Any]:
-    rows = request.store.read(lambda: _found(request, VolumeRow, {"size_gb", "properties"}))
+    rows = request.store.read(lambda: list(_passing(*_selection(request, VolumeRow), "size_gb", "properties")))
     shown: dict[str, Any] = {"total_count": len(rows), "total_size": sum(row.size_gb for row in rows)}
     if request.at_least("3.36"):
         shown["metadata"] = {}
@@ -87,45 +92,48 @@ def summary(request: Request) -> dict[str, Any]:
 
 def _listed(request: Request, table: Any, shown: Callable[[Sequence[Any]], list[dict[str, Any]]]) -> dict[str, Any]:
     name = {VolumeRow: "volumes", VolumeSnapshotRow: "snapshots", VolumeBackupRow: "backups"}[table]
-    limit, order = paging.limit_of(request.query), _order(request, _COLUMNS[table])
+    limit, order = paging.limit_of(request.query), _order(request, table)
     offset = whole(request.query.get("offset") or "0")
     if offset is None:
         raise BadRequest("offset must be an integer, 0 or more.")
 
     def closure() -> dict[str, Any]:
-        rows = _found(request, table, {column for column, _ in order})
-        count, marker = len(rows), request.query.get("marker")
-        if marker and all(row.id != marker for row in rows):  # it may have left the filter since its page
-            last = table.one("id", marker)
-            if last is None or not request.context.can_see(last.project_id):
-                raise NotFound(f"Marker {marker} could not be found.")
-            rows.append(last)
-        for column, way in reversed(order):
-            rows.sort(key=partial(_sort_key, column), reverse=way == "desc")
-        page, more = paging.cut(paging.after_marker(rows, marker, lambda row: row.id)[offset:], limit)
-        by_id = {row.id: row for row in table.rows_of(table.select().where(table.id.in_([row.id for row in page])))}
-        page, more = paging.cut_by_bytes([by_id[row.id] for row in page], more, _length)
+        selected, tests = _selection(request, table)
+        following, end = order.after(selected, _position(request, table, order)), min(offset + limit + 1, MOST - 1)
+        found = islice(_passing(following if tests else following.limit(end), tests), offset, end)
+        ids, more = paging.cut([row.id for row in found], limit)
+        by_id = {row.id: row for row in table.rows_of(table.select().where(table.id.in_(ids)))}
+        page, more = paging.cut_by_bytes([by_id[id] for id in ids], more, _length)
         more = more or len(page) == limit  # as in Cinder, a full page leads on
         request.query.values.pop("offset", None)  # the next page begins at its marker
         links = paging.compute_links(request, name, page, limit, more, page[-1].id if page else "")
         counted = request.at_least("3.45") and values.flag(request, "with_count")
-        return {name: shown(page)} | links | ({"count": count} if counted else {})
+        return {name: shown(page)} | links | ({"count": _count(selected, tests)} if counted else {})
 
     return request.store.read(closure)
+
+
+def _count(selected: Any, tests: list[ColumnTest]) -> int:
+    return sum(1 for _ in _passing(selected, tests)) if tests else int(selected.count())
 
 
 def _length(row: Any) -> int:
     return len(str(row.properties)) + len(str(getattr(row, "image_properties", "")))
 
 
-def _sort_key(column: str, row: Any) -> tuple[bool, Any]:
-    value = getattr(row, column)
-    return value is not None, value
+def _position(request: Request, table: Any, order: Order) -> Position | None:
+    """Return the position of the marker, whose row may have left the filter since its page was read."""
+    if not (marker := request.query.get("marker")):
+        return None
+    row = table.one("id", marker)
+    if row is None or not request.context.can_see(row.project_id):
+        raise NotFound(f"Marker {marker} could not be found.")
+    return [getattr(row, column.name) for column in order.columns]
 
 
-def _order(request: Request, columns: dict[str, str]) -> list[tuple[str, str]]:
-    """Columns and directions; the newest first where nothing else decides."""
-    query = request.query
+def _order(request: Request, table: Any) -> Order:
+    """Return the requested order. The creation time decides between equal rows."""
+    query, columns = request.query, _COLUMNS[table]
     if "sort" in query and ("sort_key" in query or "sort_dir" in query):
         raise BadRequest("The 'sort_key' and 'sort_dir' parameters cannot be used with the 'sort' parameter.")
     text = query.get("sort") or f"{query.get('sort_key') or 'created_at'}:{query.get('sort_dir') or ''}"
@@ -136,12 +144,12 @@ def _order(request: Request, columns: dict[str, str]) -> list[tuple[str, str]]:
             raise BadRequest(f"Invalid input received: Invalid sort key {key}: it must be one of {', '.join(columns)}.")
         if way.lower() not in ("", "asc", "desc"):
             raise BadRequest("Invalid input received: Unknown sort direction, must be 'desc' or 'asc'.")
-        order.append((columns[key], way.lower() or "desc"))
-    return [*order, ("created_at", order[0][1]), ("id", order[0][1])]
+        order.append((getattr(table, columns[key]), way.lower() or "desc"))
+    return Order([*order, (table.created_at, order[0][1]), (table.id, order[0][1])], table.id)
 
 
-def _found(request: Request, table: Any, columns: set[str]) -> list[Any]:
-    """Those that pass the filters, with these columns and few more."""
+def _selection(request: Request, table: Any) -> tuple[Any, list[ColumnTest]]:
+    """Select the rows that pass the SQL filters, and return the other filters."""
     context, selected = request.context, table.select()
     if not (context.is_admin and values.flag(request, "all_tenants")):
         selected = selected.where(table.project_id == context.project_id)
@@ -150,13 +158,22 @@ def _found(request: Request, table: Any, columns: set[str]) -> list[Any]:
     if table is VolumeSnapshotRow and not ("consumes_quota" in request.query and request.at_least("3.65")):
         selected = selected.where(~table.is_managed)
     given = [key for key in request.query if key not in (*_CONTROLS, "project_id")]
-    tests = [found for key in given if (found := _filter(request, table, key))]
-    rows = table.rows_of(selected, tuple(sorted({"id", *columns, *(column for column, _ in tests)})))
-    return [row for row in rows if all(test(getattr(row, column)) for column, test in tests)]
+    filters = [_filter(request, table, key) for key in given]
+    conditions = all_of(one for one in filters if not isinstance(one, tuple))
+    return selected.where(conditions), [one for one in filters if isinstance(one, tuple)]
 
 
-def _filter(request: Request, table: Any, key: str) -> tuple[str, Test] | None:
-    """A column, and what its value must pass. One that is not known is left out, and from 3.31 on refused."""
+def _passing(selected: Any, tests: list[ColumnTest], *columns: str) -> Iterator[Any]:
+    """Yield the selected rows that pass the tests. Only their IDs, `columns` and the tested columns are read."""
+    rows = selected.model.rows_of(selected, tuple(sorted({"id", *columns, *(column for column, _ in tests)})))
+    return (row for row in rows if all(test(getattr(row, column)) for column, test in tests))
+
+
+def _filter(request: Request, table: Any, key: str) -> peewee.Node | ColumnTest:
+    """Return an SQL condition, or a test for a mapping, a time or a substring.
+
+    An unknown filter is ignored before microversion 3.31, and raises BadRequest from then on.
+    """
     text, columns, of_volumes = request.query.get(key) or "", _COLUMNS[table], table is VolumeRow
     if key == "metadata" and (of_volumes or request.at_least("3.22")):
         return "properties", _holding(key, text)
@@ -165,27 +182,28 @@ def _filter(request: Request, table: Any, key: str) -> tuple[str, Test] | None:
     if key in ("created_at", "updated_at") and request.at_least("3.60"):
         return key, _within(key, text)
     if key in ("bootable", "multiattach") and of_volumes:
-        wanted = values.flag(request, key)
-        return key, lambda value: value == wanted
+        return getattr(table, key) == values.flag(request, key)
     if key == "consumes_quota" and request.at_least("3.65"):
         consumes = values.flag(request, key)
-        return ("id", lambda _: consumes) if of_volumes else ("is_managed", lambda is_managed: is_managed != consumes)
+        return (TRUE if consumes else FALSE) if of_volumes else table.is_managed != consumes
     if key == "migration_status" and of_volumes and request.context.is_admin:
-        return key, lambda status: status == text
+        return table.migration_status == text
     if key in _NOBODY_HAS:
-        return "id", lambda _: False
+        return FALSE
     if key == "host" and of_volumes and request.context.is_admin:
-        return "host", lambda host: host == text.partition("@")[0]
+        return table.host == text.partition("@")[0]
     if key == "availability_zone" and table is VolumeSnapshotRow:
-        there = {row.id for row in VolumeRow.select(VolumeRow.id).where(VolumeRow.zone == text)}
-        return "volume_id", there.__contains__
+        return table.volume_id.in_(VolumeRow.select(VolumeRow.id).where(VolumeRow.zone == text))
     if key in columns:
-        return columns[key], lambda value: value is not None and str(value) == text
+        column = getattr(table, columns[key])
+        if isinstance(column, peewee.FloatField):
+            return column.name, lambda value: value is not None and str(value) == text
+        return (column.cast("TEXT") if isinstance(column, peewee.IntegerField) else column) == text
     if key.endswith("~") and key[:-1] in columns and request.at_least("3.34"):
         return columns[key[:-1]], lambda value: value is not None and text.lower() in str(value).lower()
     if request.at_least("3.31"):
         raise BadRequest(f"Invalid filters {key[:80]} are found in query options.")
-    return None
+    return TRUE
 
 
 def _holding(key: str, text: str) -> Test:

@@ -55,9 +55,15 @@ class Order:
             selected = selected.where(self._behind(position))
         return selected.order_by(*(_ordering(key, way) for key, way in self._keys))
 
-    def page(self, selected: Any, marker: Any, limit: int) -> tuple[list[Any], bool]:
-        """Up to `limit` rows after the one that `marker` names, and whether more remain. ApiError 400."""
-        rows = list(self.after(selected, self.position(selected, marker)).limit(limit + 1))
+    def page(
+        self, selected: Any, marker: Any, limit: int, *, offset: int = 0, missing: int = 400
+    ) -> tuple[list[Any], bool]:
+        """Return up to `limit` rows after the marker and `offset` more, and whether more remain.
+
+        An unknown marker raises ApiError with the status `missing`.
+        """
+        following = self.after(selected, self.position(selected, marker, missing=missing))
+        rows = list(following.limit(limit + 1).offset(offset or None))
         return rows[:limit], len(rows) > limit
 
     def piece(

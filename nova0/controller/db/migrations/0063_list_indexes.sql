@@ -1,0 +1,14 @@
+-- A page in the default order of its list comes from an index.
+DROP INDEX "volume_project_id";
+CREATE INDEX "volume_project_id_created_at_id" ON "volume" ("project_id", "created_at", "id");
+CREATE INDEX "volume_created_at_id" ON "volume" ("created_at", "id");
+DROP INDEX "volume_snapshot_project_id";
+CREATE INDEX "volume_snapshot_project_id_created_at_id" ON "volume_snapshot" ("project_id", "created_at", "id");
+CREATE INDEX "volume_snapshot_created_at_id" ON "volume_snapshot" ("created_at", "id");
+DROP INDEX "volume_backup_project_id";
+CREATE INDEX "volume_backup_project_id_created_at_id" ON "volume_backup" ("project_id", "created_at", "id");
+CREATE INDEX "volume_backup_created_at_id" ON "volume_backup" ("created_at", "id");
+CREATE INDEX "volume_attachment_created_at_id" ON "volume_attachment" ("created_at", "id");
+CREATE INDEX "user_name_id" ON "user" ("name", "id");
+CREATE INDEX "project_name_id" ON "project" ("name", "id");
+CREATE INDEX "user_group_name_id" ON "user_group" ("name", "id");
