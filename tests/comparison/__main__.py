@@ -38,7 +38,9 @@ def record(part, release):
         Machine.python = Environment(folder / "python", release).python
         if part == "api":
             return normalized(api.record(folder))
-        (folder / "python/tgt").symlink_to(Path(sys.prefix, "tgt"))  # The scenario starts an iSCSI target.
+        for unpacked in Path(sys.prefix).iterdir():  # The scenario starts programs that scripts/test unpacked there.
+            if not (link := folder / "python" / unpacked.name).exists():
+                link.symlink_to(unpacked)
         (folder / "code").mkdir()
         (folder / "code/tests").symlink_to((release.source() if release else ROOT) / "tests")
         command = [Machine.python, "-P", Path(__file__).with_name("commands.py"), folder, part]
