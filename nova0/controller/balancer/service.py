@@ -9,7 +9,7 @@ import math
 from collections import defaultdict
 from collections.abc import Callable
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from nova0.controller.balancer import addresses, certificates, placement, profiles, quotas, settings, validation
 from nova0.controller.balancer import ports as balancer_ports
@@ -17,17 +17,25 @@ from nova0.controller.balancer.change import Change, merged, objects, own_values
 from nova0.controller.balancer.consistency import endpoint
 from nova0.controller.balancer.kinds import BALANCER, LISTENER, MEMBER, POOL, Kind
 from nova0.controller.balancer.settings import Values
-from nova0.controller.balancer.tables import BalancerRow
+from nova0.controller.balancer.tables import BalancerPartRow, BalancerRow
 from nova0.controller.balancer.tree import Node, Part, Tree, begin_revision, find
 from nova0.controller.caller import Caller
 from nova0.controller.conductor.service_agent import notify_hosts
-from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.db.sql.pages import Order, all_of
 from nova0.controller.errors import BadRequest, Conflict, Forbidden
 from nova0.controller.network.service import access
 
 T = TypeVar("T")
 Format = Callable[[Tree, Node], T]
 PARTS_PER_READ = 1000
+
+
+class Window(NamedTuple):
+    """A part of a list: the resource `marker`, if one is given, and up to `size` resources after or before it."""
+
+    marker: str | None
+    size: int
+    is_reversed: bool
 
 
 def visible(
@@ -38,11 +46,11 @@ def visible(
     parent_id: str = "",
     project_id: str = "",
     balancer_id: str = "",
-    window: Callable[[list[str]], list[str]] | None = None,
+    window: Window | None = None,
 ) -> list[T]:
     """Return the resources of a kind, the oldest first. By default, an administrator gets those of all projects.
 
-    `window` receives all IDs, and returns those of one page. Without it, a long list takes several transactions.
+    Without a `window`, a long list takes several transactions.
     """
     caller = kind.authorize(caller, "GET")
     if project_id and not caller.context.can_see(project_id):
@@ -54,8 +62,8 @@ def visible(
         return [format(tree, one) for one in tree.children(tree.node(parent_id), kind)]
 
     def begin() -> tuple[list[str], dict[str, T], list[tuple[str, list[str]]]]:
-        balancer_of = _balancers_by_id(kind, owner, balancer_id)
-        ids, wanted = window(list(balancer_of)) if window else list(balancer_of), defaultdict(list)
+        balancer_of = _balancers_by_id(kind, owner, balancer_id, window)
+        ids, wanted = list(balancer_of), defaultdict(list)
         for id in ids:
             wanted[balancer_of[id]].append(id)
         return ids, *_format_some(list(wanted.items()), format, math.inf if window else PARTS_PER_READ)
@@ -228,13 +236,19 @@ def _insert_part(caller: Caller, kind: Kind, parent: Kind, values: Values, paren
     return change, part
 
 
-def _balancers_by_id(kind: Kind, owner: str, balancer_id: str) -> dict[str, str]:
+def _balancers_by_id(kind: Kind, owner: str, balancer_id: str, window: Window | None) -> dict[str, str]:
     """Map the ID of each resource, the oldest first, to its load balancer. An empty argument selects all."""
-    table, column = ("balancer", "id") if kind is BALANCER else ("balancer_part", "balancer_id")
-    wanted = {"project_id": owner, column: balancer_id, "kind": "" if kind is BALANCER else kind.name}
-    where = " AND ".join(f"{name} = ?" for name, value in wanted.items() if value) or "TRUE"
-    query = f"SELECT id, {column} FROM {table} WHERE {where} ORDER BY created_at, {column}, id"  # noqa: S608
-    return dict(DATABASE.rows(query, list(filter(None, wanted.values()))))
+    table: Any = BalancerRow if kind is BALANCER else BalancerPartRow
+    column = table.id if kind is BALANCER else table.balancer_id
+    wanted = {"project_id": owner, column.name: balancer_id, "kind": "" if kind is BALANCER else kind.name}
+    conditions = all_of(getattr(table, name) == value for name, value in wanted.items() if value)
+    selected = table.select(table.id, column.alias("balancer")).where(conditions).tuples()
+    order = Order([(table.created_at, "asc"), (column, "asc")], table.id)
+    if window is None:
+        return dict(order.after(selected, None))
+    rows, _ = (order.reversed() if window.is_reversed else order).page(selected, window.marker, window.size)
+    rows = [*(selected.where(table.id == window.marker) if window.marker else ()), *rows]
+    return dict(reversed(rows) if window.is_reversed else rows)
 
 
 def _format_some(

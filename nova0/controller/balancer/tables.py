@@ -7,12 +7,14 @@ from peewee import BooleanField, CharField, CompositeKey, FloatField, IntegerFie
 from nova0.controller.db.base_table import JsonField, Table, new_id, now
 from nova0.controller.db.changes.publication import Publication
 
+_PART_ORDER = ("kind", "created_at", "balancer_id", "id")
+
 
 class BalancerRow(Table):
     """A load balancer, with the last report of its host."""
 
     id = CharField(primary_key=True, default=new_id)
-    project_id = CharField(index=True)
+    project_id = CharField()
     settings = JsonField(default=dict)
     vip_port_id = CharField(default="")
     own_subnets = JsonField(default=list)  # The VIP port keeps its addresses in these subnets without any member.
@@ -34,6 +36,7 @@ class BalancerRow(Table):
 
     class Meta:
         table_name = "balancer"
+        indexes = ((("created_at", "id"), False), (("project_id", "created_at", "id"), False))
 
 
 class BalancerPartRow(Table):
@@ -43,7 +46,7 @@ class BalancerPartRow(Table):
     kind = CharField()
     balancer_id = CharField(index=True)
     parent_id = CharField()
-    project_id = CharField(index=True)
+    project_id = CharField()
     settings = JsonField(default=dict)
     revision = IntegerField()  # This revision of the load balancer changed it last.
     created_at = FloatField()
@@ -51,6 +54,7 @@ class BalancerPartRow(Table):
 
     class Meta:
         table_name = "balancer_part"
+        indexes = ((_PART_ORDER, False), (("project_id", *_PART_ORDER), False))
 
 
 class BalancerCertificateRow(Table):

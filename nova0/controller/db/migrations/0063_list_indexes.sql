@@ -12,3 +12,10 @@ CREATE INDEX "volume_attachment_created_at_id" ON "volume_attachment" ("created_
 CREATE INDEX "user_name_id" ON "user" ("name", "id");
 CREATE INDEX "project_name_id" ON "project" ("name", "id");
 CREATE INDEX "user_group_name_id" ON "user_group" ("name", "id");
+CREATE INDEX "balancer_created_at_id" ON "balancer" ("created_at", "id");
+CREATE INDEX "balancer_part_kind_created_at_balancer_id_id" ON "balancer_part" ("kind", "created_at", "balancer_id", "id");
+DROP INDEX "balancer_project_id";
+CREATE INDEX "balancer_project_id_created_at_id" ON "balancer" ("project_id", "created_at", "id");
+DROP INDEX "balancer_part_project_id";
+CREATE INDEX "balancer_part_project_id_kind_created_at_balancer_id_id"
+    ON "balancer_part" ("project_id", "kind", "created_at", "balancer_id", "id");

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from functools import partial
 from typing import Any
 
@@ -11,6 +11,7 @@ import msgspec
 from nova0.controller.api import paging
 from nova0.controller.api.request import Query, Request
 from nova0.controller.balancer.kinds import Kind
+from nova0.controller.balancer.service import Window
 from nova0.controller.balancer.settings import Values
 from nova0.controller.errors import BadRequest
 from nova0.controller.formats import validation as v
@@ -61,18 +62,12 @@ def selected(request: Request, item: Values) -> Values:
     return {name: value for name, value in item.items() if name in names} if names else item
 
 
-def window(query: Query) -> Callable[[list[str]], list[str]] | None:
-    """Return a function that selects the IDs that `page` needs, or None if it needs all to filter or sort them."""
+def window(query: Query) -> Window | None:
+    """Return the part of the list that `page` needs, or None if it needs all to filter or sort them."""
     limit, is_reversed = paging.network_window(query)
     if limit > paging.MAX_LIMIT or not set(query) <= {"limit", "marker", "page_reverse", "fields"}:
         return None
-
-    def select(ids: list[str]) -> list[str]:
-        marker = query.get("marker")
-        needed = {marker, *paging.after_marker(ids[::-1] if is_reversed else ids, marker, str)[: limit + 1]}
-        return [id for id in ids if id in needed]
-
-    return select
+    return Window(query.get("marker"), limit + 1, is_reversed)
 
 
 def page(request: Request, name: str, items: list[Values], key: str = "id") -> Values:
