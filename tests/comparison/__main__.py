@@ -16,7 +16,7 @@ from tests.upgrade.releases import ROOT, Environment, Release
 
 _VOLATILE = re.compile(
     r"[0-9a-f]{8}-[0-9a-f-]{27}|[0-9a-f]{8,}|fa:16:3e(:\w\w){3}|\d{4}-\d\d-\d\d([T ][\d:.]+(Z|\+00:00)?)?"
-    r"|(?<=127\.0\.0\.1:)\d+|\b\d{9,}(\.\d+)?|\d+\.\d+(?= m?s\b)|[\w+/=-]{43,}|(?<=n0compare-)\w+"
+    r"|(?<=127\.0\.0\.1:)\d+|\b\d{9,}(\.\d+)?|\d+\.\d+(?= m?s\b)|[\w+/=-]{43,}|(?<=n0compare-)\w+|T\d{6}Z"
 )
 
 

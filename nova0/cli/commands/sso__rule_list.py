@@ -24,11 +24,12 @@ def run(args: argparse.Namespace) -> Result:
 
     admin = providers.administrator(args)
     found = admin.get("identity", providers.RULES) | admin.get("identity", CLASSES)
+    entries = list(found["rules"])
     for one in found["classes"]:
         limits = one["quotas"] | {"expires": one["expires_at"], "lifetime": one["lifetime"] and age(one["lifetime"])}
-        one["limits"] = ", ".join(f"{key}={value}" for key, value in limits.items() if value is not None)
-        one["project"] = f"{one['name']}-USER"
+        text = ", ".join(f"{key}={value}" for key, value in limits.items() if value is not None)
+        entries.append(one | {"limits": text, "project": f"{one['name']}-USER"})
     keys = ("provider", "group", "member_count", "role", "project", "limits")
-    rows = [[one.get(key, "") for key in keys] for one in found["rules"] + found["classes"]]
+    rows = [[one.get(key, "") for key in keys] for one in entries]
     empty = "no rules: add one with `nova0 sso-rule add`"
     return Result(found, Rows(["PROVIDER", "GROUP", "MEMBERS", "ROLE", "PROJECT", "LIMITS"], rows, empty))
