@@ -42,7 +42,8 @@ def choose(
     type_, known = types.of(volume.type_id), pools.everything(is_alive)
     if not known:
         raise NoValidHost(
-            "No valid host was found. No host provides volume storage: ask an admin to set volume_backends on one."
+            "No valid host was found. No host provides volume storage: ask an admin to set volume_backends on one. "
+            "A host that runs only containers needs qemu-img and qemu-storage-daemon for its default pool."
         )
     left = known
     for holds, why in (*also, *_conditions(volume, type_, hints or {})):
