@@ -16,6 +16,7 @@ from nova0.host.features import slots
 from nova0.host.image import tiny
 from nova0.host.network.dnsmasq import Dhcp
 from nova0.host.virt.libvirt.own_daemon import OwnDaemon
+from nova0.system.daemons import Process
 from tests import alert_receivers, oci
 from tests.upgrade.released_cloud import documented_commands, is_running
 from tests.upgrade.releases import PREVIEW, RELEASES, V0_3_0, Environment, Release
@@ -68,7 +69,7 @@ class ReleasedLab(MixedLab):
         return found
 
     def daemons(self) -> dict[int, str]:
-        """Return the names of the hosts' helper processes by PID."""
+        """Return the names of the hosts' helper processes by PID. The dnsmasq for DNS zones is called `resolver`."""
         found = []
         for host in self.hosts.values():
             owned = [
@@ -77,7 +78,7 @@ class ReleasedLab(MixedLab):
             ]
             found += [pid for slot in owned for pid in (*slot.daemon.pids(), *Dhcp.below(slot.path).pids())]
             found += [*Dhcp.below(host.state_dir).pids(), OwnDaemon(host.name, host.state_dir).pid()]
-        return {pid: _command(pid).strip() for pid in found}
+        return {pid: "resolver" if _resolves_zones(pid) else _command(pid).strip() for pid in found}
 
     def boot_id(self, server: str) -> str:
         """Return the ID that a guest's kernel chose when it booted, as soon as the guest answers over SSH."""
@@ -87,6 +88,11 @@ class ReleasedLab(MixedLab):
             return re.search(r"[0-9a-f-]{36}", output)
 
         return wait_until(read, f"{server} answers over SSH", timeout_s=300, interval_s=1)[0]
+
+
+def _resolves_zones(pid: int) -> bool:
+    _, is_dnsmasq, config = Process(pid).arguments[-1].partition("--conf-file=")
+    return bool(is_dnsmasq) and "no-negcache" in Path(config).read_text().split()
 
 
 def _command(pid: str) -> str:
@@ -194,7 +200,9 @@ def upgrade_with_guests(lab: ReleasedLab, release: Release, backup_dir: Path, we
     assert lab.qemu_pids() == qemu_pids
     assert {server["status"] for server in lab.servers().values()} == {"ACTIVE"}
     if release is V0_3_0:
-        assert set(daemons.values()) == {"dnsmasq", "haproxy", "knotd", "libvirtd"} and lab.daemons() == daemons
+        assert set(daemons.values()) == {"dnsmasq", "resolver", "haproxy", "knotd", "libvirtd"}
+        # The resolver has to restart, because its configuration gains the name server's own name.
+        assert {name for _, name in lab.daemons().items() ^ daemons.items()} == {"resolver"}
         lab.do("dns", "set", "new.lab.example", "A", "192.0.2.2")
         lab.do("balancer", "add", "front", "second")
         assert "192.0.2.2" in lab.do("ssh", "second", "nslookup new.lab.example; true")
