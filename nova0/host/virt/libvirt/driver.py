@@ -115,7 +115,10 @@ class LibvirtDriver(DomainDriver):
     name: ClassVar[str] = "libvirt"
     formats: ClassVar[tuple[str, ...]] = (*Driver.formats, "iso")
     capabilities: ClassVar[Capabilities] = Capabilities(
-        volume_kind=SOCKET, operations=tuple(one for one in Operation if one is not Operation.OCI_IMAGES)
+        volume_kind=SOCKET,
+        operations=tuple(
+            one for one in Operation if one not in (Operation.OCI_IMAGES, Operation.HOST_DEVICES, Operation.NESTING)
+        ),
     )
     packages: ClassVar[dict[str, str]] = {
         f"qemu-system-{platform.machine()}": kvm_probe.EMULATOR_PACKAGE,
