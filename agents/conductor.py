@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
@@ -26,10 +25,8 @@ from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.errors import ApiError
 from nova0.controller.hosts import fitting
 from nova0.controller.hosts.fitting import fitting_piece
-from nova0.controller.network import exposure
 from nova0.controller.network import facade as networks
 from nova0.controller.network.physical import leases
-from nova0.controller.network.routing import reconcile
 from nova0.controller.network.routing import views as routers
 from nova0.controller.network.wireguard import underlay, vpns
 from nova0.controller.scheduler.hosts import claims
@@ -54,8 +51,6 @@ from nova0.objects.host import (
 )
 from nova0.objects.instance import Instance
 from nova0.objects.instance_profile import TemporaryKeys
-from nova0.objects.network.exposed import ExposedPorts
-from nova0.objects.network.lan_names import LanNames, LanPlan
 from nova0.objects.network.routers import RouterViews
 from nova0.objects.network.topology import NetworkPiece, NetworkPieces
 from nova0.objects.states import PowerState, VmState
@@ -70,7 +65,6 @@ log = logging.getLogger(__name__)
 MOST_REPORT_BYTES = 256 << 10  # as JSON, of what a host says of itself
 OFF = "off"  # the result of a periodic task whose option says so
 LATELY_S = 300.0  # longer than any report is on its way
-SETTLED_S = 60.0  # after the controller's start it has heard of every host that lives
 READ, WRITTEN = 1000, 100  # guests read, or changed, in one transaction: nobody else is served meanwhile
 
 
@@ -83,7 +77,6 @@ class ConductorAgent(ConductorAPI):
         self._comparing: set[str] = set()  # hosts
         self._shared = networks.Shared()
         self.topic_parts = list(controller.agents.values())
-        self._started_at = time.monotonic()
         # The process that has the APIs replaces this with GuestRequests.admit.
         self.admit_aws_request: Callable[[InstanceRow], StreamHandler | None] = lambda server: None
 
@@ -253,13 +246,6 @@ class ConductorAgent(ConductorAPI):
         host = self._host()
         return self.store.read(lambda: routers.page_for(host, after))
 
-    def exposed_after(self, after: str | None) -> ExposedPorts:
-        host = self._host()
-        return self.store.read(lambda: exposure.page_for(host, after))
-
-    def lan_names(self, held: LanNames, lost: LanNames) -> LanPlan:
-        return self.controller.lan_names.exchange(self._host(), held, lost)
-
     def host_leaves(self) -> list[str]:
         host = self._host()
         if host == self.controller.bus.host:
@@ -352,12 +338,6 @@ class ConductorAgent(ConductorAPI):
     def evacuate_dead_hosts(self) -> str:
         """Servers that opt in leave a host that is known to run them no more."""
         return self.controller.auto_evacuation.look()
-
-    @every(5)
-    def tend_routers(self) -> str:
-        """Routers get candidates in place of hosts that are down or have left their external network."""
-        settled = time.monotonic() - self._started_at > SETTLED_S
-        return f"changed: {reconcile.tend(self.store, self.controller.liveness, silent_is_down=settled)}"
 
     @every(5)
     def close_volume_exports(self) -> str:

@@ -7,9 +7,7 @@ is in nova0/host/network.
 from __future__ import annotations
 
 from nova0.host.compute.compute_host import ComputeHost
-from nova0.host.exposure.feature import Exposure
 from nova0.host.exposure.tunnels import Tunnels
-from nova0.host.lan_names.feature import Announcer
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import every
 from nova0.objects.network.topology import NetworkView
@@ -18,11 +16,7 @@ from nova0.rpcapi.network import NetworkAPI
 
 class NetworkAgent(NetworkAPI):
     def __init__(self, machine: ComputeHost) -> None:
-        self.networks, self.exposure, self.lan_names = (
-            machine.networks,
-            machine.feature(Exposure),
-            machine.feature(Announcer),
-        )
+        self.networks = machine.networks
         self.topic_parts = self._features = machine.features
         self.tunnels = Tunnels(machine.bus, self.networks.socket, machine.guests.wait_until_off_at)
         machine.bus.on_gap(self.missed)
@@ -53,19 +47,6 @@ class NetworkAgent(NetworkAPI):
 
     def tunnel(self, network_id: str, ip: str, port: int, project_id: str) -> Ticket:
         return self.tunnels.open(network_id, ip, port, project_id)
-
-    def lan_names_changed(self, hosts: tuple[str, ...]) -> None:
-        self.lan_names.refresh_soon(is_chosen=self.networks.host in hosts)
-
-    def exposed_changed(self, host: str) -> None:
-        if host == self.networks.host:
-            self.exposure.refresh_soon()
-
-    def expose(self, exposed_id: str) -> bool:
-        return self.exposure.expose(exposed_id)
-
-    def exposed_tunnel(self, exposed_id: str) -> Ticket:
-        return self.exposure.tunnel(exposed_id)
 
     def missed(self, topic: str, publisher: str) -> None:
         """Casts were lost: what changed is in the store."""

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import logging
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from functools import partial
 from pathlib import Path
 from typing import Any
 
 import gevent
 import peewee
-from gevent.event import Event
 from gevent.pool import Pool
 
 from nova0.controller import hooks
@@ -26,10 +23,8 @@ from nova0.controller.compute.metrics import ServerMetrics
 from nova0.controller.conductor.base import OperationContext
 from nova0.controller.conductor.engine import Engine
 from nova0.controller.conductor.service_agent import ServiceAgent
-from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.changes.batch import ADMINS, change
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.db.network_tables import NetworkRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.db.store import Store, Topic
 from nova0.controller.hosts import privacy, shutdowns
@@ -38,10 +33,7 @@ from nova0.controller.hosts.liveness import TAKEOVER_GRACE_S, HostLiveness
 from nova0.controller.image import catalogue as images
 from nova0.controller.image import storage
 from nova0.controller.image.cleaner import Cleaner
-from nova0.controller.network import lan_names
-from nova0.controller.network.facade import affected_networks
-from nova0.controller.network.routing import changes as routers
-from nova0.controller.network.views import count_ports
+from nova0.controller.network.announcer import ChangeAnnouncer
 from nova0.controller.notifications.publisher import Publisher
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.scheduler import Scheduler
@@ -59,16 +51,13 @@ from nova0.objects.instance import Instance
 from nova0.objects.share import Share
 from nova0.objects.states import ConsoleKind
 from nova0.rpcapi.compute import ComputeAPI
+from nova0.rpcapi.exposure import ExposureHostAPI
 from nova0.rpcapi.network import NetworkAPI
 from nova0.system.threads import Mailbox
 
 log = logging.getLogger(__name__)
 MAX_CONCURRENT_MEASUREMENTS = 256
 
-TELL_S = 0.05  # network changes are gathered this long and cast once
-# After each cast, every host of a network fetches all its ports. Casts for new servers therefore keep a distance that
-# grows with the network, up to a second. Other changes, such as those of security groups, never wait for that.
-PAUSE_PER_PORT_S, MAX_COUNTED_PORTS = 0.001, 1000
 BELIEVED_S = 0.15  # until no API worker believes any more what it knew of a host
 
 
@@ -82,10 +71,7 @@ class Controller:
         hooks.load(store)
         self.liveness = HostLiveness(bus)
         self.scheduler = Scheduler(store, self.liveness)
-        self.networks = NetworkTeller(store, bus)
-        self.lan_names = lan_names.Publisher(
-            store, self.liveness, lambda to: bus.stub(NetworkAPI).lan_names_changed(to), bus.tasks
-        )
+        self.networks = ChangeAnnouncer(store, bus)
         self.context = OperationContext(
             store=store,
             bus=bus,
@@ -136,12 +122,11 @@ class Controller:
         self.store.write(images.requeue)
         self.scheduler.stale()
         for agent in self.agents.values():
-            agent.started_at = time.monotonic()
+            agent.start()
         self.store.subscribe(Topic.SERVICES, self._announcements.post)
         self.bus.on_member(self._member_changed)
         self._shutdowns.changed()
         self.networks.start()
-        self.lan_names.start()
         self.publisher.start()
         self.engine.start()
         self.upkeep.start()
@@ -152,7 +137,7 @@ class Controller:
     def stop(self, timeout_s: float = 5.0) -> None:
         """Steps of operations under way get `timeout_s` to end; the others are taken up after the next start."""
         for agent in self.agents.values():
-            agent.started_at = None
+            agent.stop()
         self._shutdowns.stop()
         self.cells.stop()
         self.metrics.stop()
@@ -164,7 +149,6 @@ class Controller:
         self.publisher.stop()
         self.networks.stop()
         self._announcements.close()
-        self.lan_names.stop()
 
     @contextmanager
     def paused(self) -> Iterator[None]:
@@ -197,96 +181,6 @@ class Controller:
                 before,
                 f" ({member.detail})" if member.detail else "",
             )
-
-
-class NetworkTeller:
-    """Casts what differs now of networks, routers and exposed ports; several changes of the first two become one."""
-
-    def __init__(self, store: Store, bus: Bus) -> None:
-        self._store, self._bus = store, bus
-        self._waiting: set[str] = set()
-        self._servers: set[str] = set()
-        self._grown: set[str] = set()  # These networks have new servers that were not announced yet.
-        self._paused: set[str] = set()
-        self._routers: set[str] = set()
-        self._mailboxes = {
-            Topic.NETWORKS: Mailbox(lambda id: self.changed([id] if id else [])),
-            Topic.ROUTERS: Mailbox(self._router_changed),
-            Topic.VPNS: Mailbox(lambda host: gevent.spawn(bus.stub(NetworkAPI).vpns_changed, host)),
-            Topic.EXPOSED: Mailbox(lambda host: host and gevent.spawn(bus.stub(NetworkAPI).exposed_changed, host)),
-        }
-        self._wakeup = Event()
-        self._greenlet: gevent.Greenlet | None = None
-
-    def changed(self, network_ids: list[str]) -> None:
-        self._waiting.update(network_ids)
-        if self._waiting:
-            self._wakeup.set()
-
-    def ports_changed(self, server: str) -> None:
-        """Announce the networks that a server's ports affect. They are looked up once for all waiting servers."""
-        self._servers.add(server)
-        self._wakeup.set()
-
-    def _router_changed(self, router_id: str | None) -> None:
-        if router_id:
-            self._routers.add(router_id)
-            self._wakeup.set()
-
-    def start(self) -> None:
-        for topic, mailbox in self._mailboxes.items():
-            self._store.subscribe(topic, mailbox.post)
-        self._greenlet = gevent.spawn(self._run)
-
-    def stop(self) -> None:
-        if self._greenlet is not None:
-            self._greenlet.kill()
-        for mailbox in self._mailboxes.values():
-            mailbox.close()
-
-    def _run(self) -> None:
-        while True:
-            self._wakeup.wait()
-            gevent.sleep(TELL_S)
-            self._wakeup.clear()
-            ids, router_ids, self._waiting, self._routers = self._waiting, self._routers, set(), set()
-            servers, self._servers = self._servers, set()
-            try:
-                with self._bus.tasks.run("announce changed networks"):
-                    for router_id in router_ids:
-                        ids.update(self._cast_router(router_id))
-                    self._cast_changes(ids | self._take_grown(servers))
-            except Exception:
-                log.exception("notifying hosts of changed networks failed; they will notice at their next audit")
-
-    def _cast_router(self, id: str) -> list[str]:
-        """Returns its networks, which have changed with it."""
-        candidates, network_ids = self._store.read(lambda: (routers.candidates_of(id), routers.networks_of(id)))
-        self._bus.stub(NetworkAPI).router_changed(id, candidates)
-        return network_ids
-
-    def _take_grown(self, servers: set[str]) -> set[str]:
-        """Return the networks whose new servers are announced now, and begin the pause of each."""
-        if servers:
-            self._grown.update(self._store.read(lambda: affected_networks(*servers)))
-        due = self._grown - self._paused
-        sizes = self._store.read(lambda: {id: count_ports(id, MAX_COUNTED_PORTS) for id in due}) if due else {}
-        self._grown -= due
-        self._paused |= due
-        for network_id, ports in sizes.items():
-            gevent.spawn_later(ports * PAUSE_PER_PORT_S, self._end_pause, network_id)
-        return due
-
-    def _end_pause(self, network_id: str) -> None:
-        self._paused.discard(network_id)
-        if network_id in self._grown:
-            self._wakeup.set()
-
-    def _cast_changes(self, ids: set[str]) -> None:
-        query = partial(NetworkRow.where, f"id IN {placeholders(len(ids))}", *ids, names=("id", "revision"))
-        revisions = {row.id: row.revision for row in self._store.read(query)} if ids else {}
-        for network_id in ids:
-            self._bus.stub(NetworkAPI).changed(network_id, revisions.get(network_id, 0))
 
 
 class Guests:
@@ -359,7 +253,7 @@ class Guests:
 
     def expose(self, host: str, exposed_id: str) -> bool:
         """Raises NetworkError, or the mesh's errors."""
-        return self._controller.bus.stub(NetworkAPI, host).expose(exposed_id)
+        return self._controller.bus.stub(ExposureHostAPI, host).expose(exposed_id)
 
     def networks_changed(self, network_ids: list[str]) -> None:
         self._controller.networks.changed(network_ids)

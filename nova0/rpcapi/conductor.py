@@ -25,8 +25,6 @@ from nova0.objects.host import (
 )
 from nova0.objects.instance import Instance
 from nova0.objects.instance_profile import TemporaryKeys
-from nova0.objects.network.exposed import ExposedPorts
-from nova0.objects.network.lan_names import LanNames, LanPlan
 from nova0.objects.network.routers import RouterViews
 from nova0.objects.network.topology import NetworkPieces
 from nova0.objects.states import PowerState
@@ -128,16 +126,6 @@ class ConductorAPI(Surface):
     def report_lease(self, port_id: Uuid, address: Ipv4) -> Line:  # type: ignore[empty-body]
         """Record the address that a physical network's DHCP server leased to a port bound to the calling host. Return
         "" on success, or the reason for rejecting the address."""
-
-    @call(timeout=SHORT, allow=HOST, repeatable=True)
-    def exposed_after(self, after: Uuid | None) -> ExposedPorts:  # type: ignore[empty-body]
-        """Return the next page of exposed ports that the calling host listens on or whose servers it runs. Pass None
-        first, then the marker from each reply."""
-
-    @call(timeout=SHORT, allow=HOST, repeatable=True)
-    def lan_names(self, held: LanNames, lost: LanNames) -> LanPlan:  # type: ignore[empty-body]
-        """Record which mDNS names the calling host answers for and which another machine has claimed. Return the names
-        that it must announce. A host that was not chosen for this gets none, and its report is ignored."""
 
     @call(timeout=LONG, allow=HOST, repeatable=True)
     def host_leaves(self) -> list[Uuid]:  # type: ignore[empty-body]

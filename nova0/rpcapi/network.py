@@ -45,21 +45,3 @@ class NetworkAPI(Surface):
         """Connect to a TCP port of a guest on this host, and return a stream ticket for the connection. The stream ends
         when the guest stops, or after one idle hour. Raises NetworkError, and Busy if the host has too many tunnels or
         `project_id` already uses as many as remain free."""
-
-    @cast(allow=CONTROLLER)
-    def lan_names_changed(self, hosts: tuple[HostName, ...]) -> None:
-        """Notify these hosts, and each host that announces names, to call `ConductorAPI.lan_names` again."""
-
-    @cast(allow=CONTROLLER)
-    def exposed_changed(self, host: HostName) -> None:
-        """Notify `host` to call `ConductorAPI.exposed_after` again."""
-
-    @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
-    def expose(self, exposed_id: Uuid) -> bool:  # type: ignore[empty-body]
-        """Refresh the exposed ports and return whether the host listens on this one. False means that another program
-        uses the port. Raises NetworkError for any other failure."""
-
-    @call(timeout=NORMAL, allow=HOST, repeatable=True)
-    def exposed_tunnel(self, exposed_id: Uuid) -> Ticket:  # type: ignore[empty-body]
-        """Open a tunnel for an exposed port, like `tunnel` but with a separate limit. Raises NotAllowed unless the
-        controller assigned the port to the calling host, and InstanceNotFound if the guest is not running here."""

@@ -28,7 +28,7 @@ from nova0.host.exposure.feature import Exposure
 from nova0.host.network.none import NoopNetworkDriver
 from nova0.mesh.errors import NotAllowed, Unreachable
 from nova0.objects.host import Carries
-from nova0.rpcapi.network import NetworkAPI
+from nova0.rpcapi.exposure import ExposureHostAPI
 from tests.unit.host.lab import kill_host, start_host
 from tests.waiting import wait_until
 
@@ -244,7 +244,7 @@ def test_what_is_taken_or_not_for_members_is_refused_with_nothing_left(lab):
     lab.stack.callback(CONF.clear_override, "exposed_ports_per_project")
     assert "at most 1" in lab.expose(server, port=81).text
     with pytest.raises(NotAllowed):
-        lab.hosts["west"].bus.stub(NetworkAPI, "east").exposed_tunnel(exposed["id"])
+        lab.hosts["west"].bus.stub(ExposureHostAPI, "east").exposed_tunnel(exposed["id"])
 
     kill_host(lab.hosts["east"])
     other.close()

@@ -12,7 +12,7 @@ def test_the_controller_hears_of_each_change_that_hosts_must_apply(cloud):
     settings = Settings(count=1, store=None, state_dir=cloud.services.state_dir, public_url="", places=[])
     services_of_worker(channel, store, settings)
     callbacks = dict(one.args for one in store.subscribe.call_args_list)
-    topics = (Topic.ROUTERS, Topic.NETWORKS, Topic.SERVICES, Topic.LAN_NAMES, Topic.NOTIFICATIONS)
+    topics = (Topic.ROUTERS, Topic.NETWORKS, Topic.SERVICES, Topic.NOTIFICATIONS)
     for topic in topics:
         callbacks[topic]("value")
     expected = [call("service", "store", "publish", topic, "value") for topic in topics]

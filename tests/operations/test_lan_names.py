@@ -3,6 +3,7 @@
 from nova0.controller.db.store import Topic
 from nova0.controller.network import lan_names
 from nova0.host.lan_names.feature import Announcer
+from nova0.rpcapi.lan_names import LanNamesControllerAPI
 from tests.operations.test_dns_records import lab as lab
 from tests.operations.world import CONTROLLER, HOSTS
 from tests.waiting import wait_until
@@ -47,9 +48,9 @@ def test_only_a_chosen_host_reports_conflicts_and_their_number_is_limited(lab, w
     server, chosen = exposed(lab, "web"), world.machines["lab1"]
     for name in ("web", "web-2"):
         wait_for(lab, server, name)
-        world.machines["lab2"].conductor().lan_names((), chosen.feature(Announcer).names())
+        world.machines["lab2"].bus.stub(LanNamesControllerAPI).lan_names((), chosen.feature(Announcer).names())
         wait_for(lab, server, name)
-        chosen.conductor().lan_names((), chosen.feature(Announcer).names())
+        chosen.bus.stub(LanNamesControllerAPI).lan_names((), chosen.feature(Announcer).names())
     wait_until(lambda: not announced(world))
     wait_for(lab, server, None)
 
@@ -60,6 +61,6 @@ def test_the_option_and_old_hosts_turn_names_off(lab, world, option, monkeypatch
         patch.setattr(lan_names, "SERVICE_VERSION", 1000)
         wait_for(lab, server, None)
     option("lan_names", False)
-    world.store.publish(Topic.LAN_NAMES)
+    world.store.publish(Topic.SERVICES, "network:lan_names")
     wait_until(lambda: not announced(world))
     wait_for(lab, server, None)

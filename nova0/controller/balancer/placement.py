@@ -15,7 +15,6 @@ from nova0.controller.caller import Caller
 from nova0.controller.conductor.service_agent import notify_hosts
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.sql.connection import DATABASE
-from nova0.controller.db.store import Topic, notify
 from nova0.controller.errors import Conflict, NotFound
 from nova0.controller.hosts import host_records, zones
 from nova0.controller.network import bindings
@@ -37,7 +36,7 @@ def save_and_notify(row: BalancerRow) -> None:
     """Save the row, and notify its host after the commit."""
     row.save()
     notify_hosts("balancer", row.host)
-    notify(Topic.LAN_NAMES)
+    notify_hosts("network", "lan_names")
 
 
 def place(row: BalancerRow, hosts: set[str]) -> None:

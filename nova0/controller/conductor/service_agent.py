@@ -25,7 +25,14 @@ class ServiceAgent(Surface):
     def __init__(self, service: str, context: OperationContext) -> None:
         self.service, self.context = service, context
         self.store, self.bus, self.liveness = context.store, context.bus, context.liveness
-        self.started_at: float | None = None  # The controller sets this monotonic time while it runs.
+        self._started_at: float | None = None
+
+    def start(self) -> None:
+        """Begin the background work, when this controller becomes the leader."""
+        self._started_at = time.monotonic()
+
+    def stop(self) -> None:
+        self._started_at = None
 
     def announce(self, detail: str) -> None:
         """Cast a change that `notify_hosts` has reported. Equal changes may be merged."""
@@ -44,4 +51,4 @@ class ServiceAgent(Surface):
         return self.bus.caller().host
 
     def uptime_s(self) -> float | None:
-        return None if self.started_at is None else time.monotonic() - self.started_at
+        return None if self._started_at is None else time.monotonic() - self._started_at

@@ -85,13 +85,10 @@ class Topic(Enum):
     HOSTS = "hosts"  # a host's row or aggregates changed; with its name, or None for any
     NOTIFICATIONS = "notifications"  # the outbox has more
     AT_REST = "at_rest"  # the task of a server has ended; with its uuid, or None for any
-    VPNS = "vpns"  # those of a host have changed; with its name
     IMAGES = "images"  # one was deleted, and its bytes are still there
     ROUTERS = "routers"  # what hosts build of one has changed; with its id
-    EXPOSED = "exposed"  # the exposed ports that a host must know of have changed; with its name
     NETWORKS = "networks"  # The network with this ID has a new revision.
     SERVICES = "services"  # The agent of a service must notify hosts. The value is SERVICE:DETAIL.
-    LAN_NAMES = "lan_names"  # A name or an address on the LAN may have changed.
     ADDONS = "addons"  # An add-on was enabled or disabled.
     BACKUPS = "backups"  # A plan for the whole cloud or one of its jobs has changed.
     CELLS = "cells"  # A cell was added or removed.

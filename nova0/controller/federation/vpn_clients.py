@@ -8,7 +8,7 @@ import msgspec
 
 from nova0.controller.auth.tokens import Claims, TokenInvalid, look_up
 from nova0.controller.db.identity_tables import UserRow
-from nova0.controller.db.store import Store, Topic, notify
+from nova0.controller.db.store import Store
 from nova0.controller.network.wireguard import vpns
 from nova0.controller.network.wireguard.tables import Sponsor, VpnClientRow
 
@@ -21,7 +21,7 @@ def enforce(store: Store, state_dir: Path) -> None:
 def update() -> None:
     """Bring all clients up to date inside a transaction."""
     for client in outdated():
-        notify(Topic.VPNS, vpns.toggle_suspension(client))
+        vpns.announce(vpns.toggle_suspension(client))
 
 
 def outdated() -> list[VpnClientRow]:

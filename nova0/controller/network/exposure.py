@@ -10,11 +10,11 @@ from peewee import CharField, FloatField, IntegerField
 
 from nova0.config import CONF, declare
 from nova0.controller import errors
+from nova0.controller.conductor.service_agent import notify_hosts
 from nova0.controller.db.base_table import Table, new_id, now
 from nova0.controller.db.changes.publication import Publication
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.sql.connection import DATABASE
-from nova0.controller.db.store import Topic, notify
 from nova0.controller.hosts import fitting
 from nova0.controller.network import server_firewall
 from nova0.objects.network.exposed import ExposedPort, ExposedPorts
@@ -130,4 +130,4 @@ def page_for(host: str, after: str | None) -> ExposedPorts:
 def _changed(row: ExposedPortRow) -> None:
     server = InstanceRow.one("uuid", row.server_id)
     for host in {row.host, server.host if server else None} - {None}:
-        notify(Topic.EXPOSED, host)
+        notify_hosts("network", f"exposed:{host}")

@@ -17,11 +17,12 @@ from oslo_config import cfg
 from peewee import BooleanField, CharField
 
 from nova0.config import CONF, declare
+from nova0.controller.conductor.service_agent import notify_hosts
 from nova0.controller.db.base_table import JsonField, Table
 from nova0.controller.db.changes.publication import Publication
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.sql.connection import DATABASE
-from nova0.controller.db.store import Store, StoreUnavailable, Topic, notify
+from nova0.controller.db.store import Store, StoreUnavailable
 from nova0.controller.hooks import Hook
 from nova0.controller.hosts import host_records
 from nova0.controller.network import addresses, lan
@@ -31,7 +32,6 @@ from nova0.controller.network.sharing import EVERYBODY
 from nova0.controller.services import Hosts
 from nova0.objects.network.lan_names import MAX_ADDRESSES, MAX_NAMES, LanName, LanNames, LanPlan
 from nova0.system.tasks import Tasks
-from nova0.system.threads import Mailbox
 
 LOG = logging.getLogger(__name__)
 SERVICE_VERSION = 10  # Hosts announce names from this version on.
@@ -148,7 +148,7 @@ def _exchange(host: str, liveness: Liveness, held: set[LanName], lost: set[LanNa
             row.is_confirmed = row.record() not in lost
             row.lost += [] if row.is_confirmed else [row.label]
             row.save()
-            notify(Topic.LAN_NAMES)
+            notify_hosts("network", "lan_names")
     own = {one.partition("/")[0] for each in host_records.reported("ipv4_addresses").values() for one in each}
     return LanPlan(
         confirmed=tuple(row.record() for row in rows if row.is_confirmed),
@@ -164,15 +164,15 @@ class Publisher:
     def __init__(self, store: Store, hosts: Hosts, announce: Callable[[tuple[str, ...]], None], tasks: Tasks) -> None:
         self._store, self._hosts, self._announce, self._tasks = store, hosts, announce, tasks
         self._wakeup, self._greenlet, self._started_at = Event(), gevent.Greenlet(self._run), time.monotonic()
-        self._mailbox = Mailbox(lambda _: self._wakeup.set())
 
     def start(self) -> None:
-        self._store.subscribe(Topic.LAN_NAMES, self._mailbox.post)
         self._greenlet.start()
 
     def stop(self) -> None:
         self._greenlet.kill()
-        self._mailbox.close()
+
+    def update_soon(self) -> None:
+        self._wakeup.set()
 
     def exchange(self, host: str, held: LanNames, lost: LanNames) -> LanPlan:
         """Record the results of a host's probes, and return the names that it must announce."""

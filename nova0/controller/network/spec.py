@@ -63,6 +63,7 @@ SPEC = ServiceSpec(
             cell_versions="api.versions.network:of_cell",
         ),
     ),
+    agent="network.agent:NetworkServiceAgent",
     port_owners=(PortOwner(VPN_OWNER, "VPN"),),
     catalog=(Catalog("network", "neutron", "/network"),),
     tables=(

@@ -29,7 +29,7 @@ from nova0.objects.errors import InstanceNotFound, NetworkError
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
 from nova0.relay import SocketEnd, notice_death, relay
-from nova0.rpcapi.network import NetworkAPI
+from nova0.rpcapi.exposure import ExposureHostAPI
 
 LOG = logging.getLogger(__name__)
 FILE = "exposed-ports.json"
@@ -47,7 +47,7 @@ declare(
 )
 
 
-class Exposure(Feature):
+class Exposure(Feature, ExposureHostAPI):
     min_interval_s = 0.25  # Anybody who connects to an exposed port can cause a request to the controller.
 
     def __init__(self, spec: FeatureSpec, context: HostContext) -> None:
@@ -83,8 +83,11 @@ class Exposure(Feature):
             for one, why in self._listeners.refused.items()
         ]
 
+    def exposed_changed(self, host: str) -> None:
+        if host == self._host:
+            self.refresh_soon()
+
     def expose(self, exposed_id: str) -> bool:
-        """See NetworkAPI.expose."""
         unanswered = self.refresh()
         if exposed_id in self._listeners:
             return True
@@ -94,8 +97,7 @@ class Exposure(Feature):
         why = error or unanswered or "the exposed port has been removed"
         raise NetworkError(f"{self._host} cannot listen: {why}: see `nova0 doctor` there")
 
-    def tunnel(self, exposed_id: str) -> Ticket:
-        """See NetworkAPI.exposed_tunnel."""
+    def exposed_tunnel(self, exposed_id: str) -> Ticket:
         caller = self.bus.caller().host
         if exposed_id not in self.known.ports:
             self.refresh()
@@ -145,7 +147,7 @@ class Exposure(Feature):
         if host is None:
             raise InstanceNotFound("the server is not assigned to a host")
         try:
-            ticket = self.bus.stub(NetworkAPI, host).exposed_tunnel(exposed_id)
+            ticket = self.bus.stub(ExposureHostAPI, host).exposed_tunnel(exposed_id)
         except Busy:
             if not tries:
                 raise

@@ -9,7 +9,7 @@ from nova0.mesh.bus import Bus
 from nova0.mesh.errors import StoreMismatch
 from nova0.objects.errors import NetworkError
 from nova0.objects.network.exposed import ExposedPort
-from nova0.rpcapi.conductor import ConductorAPI
+from nova0.rpcapi.exposure import ExposureControllerAPI
 
 Ports = dict[str, ExposedPort]  # The keys are the IDs.
 
@@ -39,7 +39,7 @@ class Known:
         found: Ports = {}
         after: str | None = None
         while True:
-            page = self._bus.stub(ConductorAPI).exposed_after(after)
+            page = self._bus.stub(ExposureControllerAPI).exposed_after(after)
             found |= {one.id: one for one in page.ports}
             if page.after is None:
                 return found

@@ -12,7 +12,7 @@ from nova0.host.features.feature import Feature, HostContext
 from nova0.host.features.specs import FeatureSpec
 from nova0.objects.host import Trouble
 from nova0.objects.network.lan_names import LanName, LanPlan
-from nova0.rpcapi.conductor import ConductorAPI
+from nova0.rpcapi.lan_names import LanNamesControllerAPI, LanNamesHostAPI
 
 if TYPE_CHECKING:
     from nova0.host.lan_names.mdns import Responder
@@ -21,7 +21,7 @@ FILE = "lan-names.json"
 Link = tuple[int | None, IPv4Interface]  # The interface's index changes when its address moves to a bridge.
 
 
-class Announcer(Feature):
+class Announcer(Feature, LanNamesHostAPI):
     """Without names, it has no socket and makes no call. A simulated host holds every name without probing it."""
 
     def __init__(self, spec: FeatureSpec, context: HostContext) -> None:
@@ -43,8 +43,14 @@ class Announcer(Feature):
         remedy = "allow other programs to share UDP port 5353, or set lan_names = false on the controller"
         return [Trouble(what=self._fault, remedy=remedy)] if self._fault else []
 
-    def refresh_soon(self, *, is_chosen: bool = False) -> None:
-        if is_chosen or self.names() or self.reconciler.is_active:
+    def lan_names_changed(self, hosts: tuple[str, ...]) -> None:
+        if self.bus.host in hosts:
+            self.reconciler.request()
+        else:
+            self.refresh_soon()
+
+    def refresh_soon(self) -> None:
+        if self.names() or self.reconciler.is_active:
             super().refresh_soon()
 
     def synchronize(self) -> None:
@@ -54,7 +60,7 @@ class Announcer(Feature):
         )
         lost, before = {name for one in self._responders.values() for name in one.lost}, self._plan.value
         try:
-            self._plan.accept(self.bus.stub(ConductorAPI).lan_names((*held,), (*lost,)))
+            self._plan.accept(self.bus.stub(LanNamesControllerAPI).lan_names((*held,), (*lost,)))
         finally:
             self._apply()
         if self._is_simulated and self._plan.value != before:

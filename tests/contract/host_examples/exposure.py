@@ -1,7 +1,7 @@
 from uuid import uuid4
 
 from nova0.objects.network.exposed import ExposedPort, ExposedPorts
-from nova0.rpcapi.network import NetworkAPI
+from nova0.rpcapi.exposure import ExposureHostAPI
 from tests.contract.host_example import HostExample
 from tests.ports import free_port
 
@@ -21,7 +21,7 @@ class Example(HostExample):
         return ExposedPorts(ports=(PORT,) if self.answer() else ())
 
     def notify(self, bus):
-        bus.stub(NetworkAPI).exposed_changed("lab1")
+        bus.stub(ExposureHostAPI).exposed_changed("lab1")
 
     def is_applied(self, feature):
         return PORT.id in feature._listeners

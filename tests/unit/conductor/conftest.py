@@ -171,7 +171,7 @@ class Cloud:
         self.controller.engine._looking.kill()
         self.controller.engine._pool.kill()
         self.controller.networks.stop()
-        self.controller.lan_names.stop()
+        self.controller.agents["network"].stop()
         self.controller.upkeep.stop()
         self.controller.image_cleaner.stop()
         self.controller.metrics.stop()

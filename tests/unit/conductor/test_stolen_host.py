@@ -7,6 +7,7 @@ from nova0.mesh.errors import MeshError, NotAllowed
 from nova0.objects.errors import InstanceNotFound
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import ConductorAPI
+from nova0.rpcapi.exposure import ExposureControllerAPI
 from nova0.rpcapi.replication import ControllerAPI, LeaderAPI, ReplicaAPI
 
 
@@ -32,7 +33,7 @@ def test_a_host_cannot_read_the_servers_of_another(cloud, victim):
         conductor.instances_after(0),
         conductor.networks_after(""),
         conductor.routers_after(None),
-        conductor.exposed_after(None),
+        thief.stub(ExposureControllerAPI).exposed_after(None),
         conductor.vpns(),
     ]
     assert victim.encode() not in msgspec.json.encode(lists)

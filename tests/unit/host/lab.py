@@ -31,6 +31,7 @@ from nova0.rpcapi.balancers import BalancerControllerAPI
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import ConductorAPI
 from nova0.rpcapi.dns import DnsControllerAPI
+from nova0.rpcapi.exposure import ExposureControllerAPI
 from nova0.rpcapi.images import ImagesAPI
 from nova0.rpcapi.network import NetworkAPI
 from tests.local_net import LocalBus, LocalNet
@@ -38,7 +39,7 @@ from tests.local_net import LocalBus, LocalNet
 NETWORK = "11111111-2222-4333-8444-555555555555"
 
 
-class FakeConductor(ConductorAPI, BalancerControllerAPI, DnsControllerAPI):
+class FakeConductor(ConductorAPI, BalancerControllerAPI, DnsControllerAPI, ExposureControllerAPI):
     """Permits every start, places nothing, takes nothing away, until told otherwise; remembers what it was told."""
 
     def __init__(self) -> None:

@@ -11,10 +11,10 @@ from oslo_config import cfg, types
 
 from nova0.config import CONF, declare
 from nova0.controller import errors
+from nova0.controller.conductor.service_agent import notify_hosts
 from nova0.controller.db.base_table import new_id, now
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.network_tables import NetworkRow, PortBindingRow, PortRow
-from nova0.controller.db.store import Topic, notify
 from nova0.controller.hosts import fitting
 from nova0.controller.network import allocation, groups, revision
 from nova0.controller.network.routing import floating, router_ports
@@ -83,7 +83,7 @@ def make(project_id: str, network: NetworkRow, host: str | None, liveness: Liven
     router_ports.give_ipv4(port)
     host, listen_port = _place(host, liveness, needs.of_ports([port.id]))
     PortBindingRow.create(port_id=port.id, host=host, generation=0, active=True)
-    notify(Topic.VPNS, host)
+    announce(host)
     where = {"network_id": network.id, "port_id": port.id, "host": host, "listen_port": listen_port}
     return VpnRow.create(id=vpn_id, project_id=project_id, **where)
 
@@ -123,7 +123,7 @@ def port_deleted(port_id: str) -> None:
     if (row := VpnRow.one("port_id", port_id)) is not None:
         VpnClientRow.delete().where(VpnClientRow.vpn_id == row.id).execute()
         row.delete_instance()
-        notify(Topic.VPNS, row.host)
+        announce(row.host)
 
 
 def forget_host(host: str) -> None:
@@ -168,10 +168,15 @@ def toggle_suspension(client: VpnClientRow) -> str:
     return str(row.host)
 
 
+def announce(host: str) -> None:
+    """Have a host fetch its VPNs after this transaction."""
+    notify_hosts("network", f"vpns:{host}")
+
+
 def _changed(row: VpnRow) -> None:
     row.revision += 1
     row.save()
-    notify(Topic.VPNS, row.host)
+    announce(row.host)
 
 
 def views_for(host: str) -> list[VpnView]:
