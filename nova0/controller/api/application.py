@@ -8,7 +8,8 @@ from __future__ import annotations
 import logging
 import pkgutil
 from collections.abc import Callable, Iterable
-from functools import partial
+from dataclasses import dataclass
+from functools import cached_property, partial
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -85,15 +86,31 @@ def _rank(named: tuple[str, Route]) -> int:
     return ROLES.index(named[1].needs)
 
 
+@dataclass
+class Mounted:
+    """One path prefix of an API. Its dispatcher is created on first use, so that an unused service is not imported."""
+
+    name: str
+    mount: Mount
+    services: Services
+    is_enabled: bool = True
+
+    @cached_property
+    def service(self) -> Service:
+        routes = partial(routes_at, self.mount)
+        service = Service(self.name, self.mount.path, routes, self.services, self.services.tokens)
+        service.is_enabled = self.is_enabled
+        return service
+
+
 def mounted_apis(services: Services) -> list[tuple[str, Service]]:
     """Return each API with its path prefix, in the order in which the prefixes are matched."""
-    mounted = []
-    for api in registry.apis().values():
-        for mount in api.mounts:
-            service = Service(api.name, mount.path, partial(routes_at, mount), services, services.tokens)
-            service.only_below = mount.only_below
-            mounted.append((mount.path, service))
-    return sorted(mounted, key=lambda one: one[0], reverse=True)  # A path precedes its prefixes.
+    return [(one.mount.path, one.service) for one in _mounts(services)]
+
+
+def _mounts(services: Services) -> list[Mounted]:
+    mounted = [Mounted(api.name, mount, services) for api in registry.apis().values() for mount in api.mounts]
+    return sorted(mounted, key=lambda one: one.mount.path, reverse=True)  # A path precedes its prefixes.
 
 
 def make_app(services: Services) -> WsgiApp:
@@ -103,12 +120,11 @@ def make_app(services: Services) -> WsgiApp:
     """
     add_shared(services)
     hooks.load(services.store)
-    mounted = mounted_apis(services)
+    mounted = _mounts(services)
     enabled = known_apis("enabled_apis", CONF.api.enabled_apis, registry.apis())
     services.disabled_apis = frozenset(registry.apis()).difference(enabled)
     forwarded = registry.per_site_apis().intersection(enabled)
-    apis = [one for _, one in mounted]
-    for _, one in mounted:
+    for one in mounted:
         one.is_enabled = one.name in enabled
     aws_apis = known_apis("[aws] apis", CONF.aws.apis, registry.aws_apis())
     aws = routing.Router(services, [name for name in aws_apis if registry.aws_apis()[name].requires in enabled])
@@ -116,20 +132,21 @@ def make_app(services: Services) -> WsgiApp:
     @read_budget.limited()
     def application(environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
         path: str = environ["PATH_INFO"]
-        environ["nova0.apis"] = apis
+        environ["nova0.apis"] = mounted
         if api := aws.api_of(environ):
             return aws.serve(api, environ, start_response)
         if path.startswith("/cells/") and (found := regions.PATH.fullmatch(path)) and found["api"] in forwarded:
             return regions.serve(services.for_host(environ.get("HTTP_HOST", "")), found, environ, start_response)
-        for mount, app in mounted:
+        for one in mounted:
+            mount, only_below = one.mount.path, one.mount.only_below
             if path == mount or path.startswith(mount + "/"):
-                if app.only_below and not path.startswith(app.only_below, len(mount)):
+                if only_below and not path.startswith(only_below, len(mount)):
                     continue
                 if not mount and (api := aws.api_of_unsigned(environ)):
                     return aws.serve(api, environ, start_response)
                 environ["SCRIPT_NAME"], environ["PATH_INFO"] = mount, path[len(mount) :] or "/"
-                return app(environ, start_response)
-        return mounted[-1][1](environ, start_response)
+                return one.service(environ, start_response)
+        return mounted[-1].service(environ, start_response)
 
     return _filtered(application)
 

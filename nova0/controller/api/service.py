@@ -19,7 +19,7 @@ import msgspec
 from nova0 import log
 from nova0.controller.api import authentication, microversion, unimplemented
 from nova0.controller.api.cells import servers as cell_servers
-from nova0.controller.api.error_bodies import Shape, shape_of
+from nova0.controller.api.error_bodies import shape_of
 from nova0.controller.api.http import bodies, connections, request_ids
 from nova0.controller.api.microversion import MINIMUM, Version
 from nova0.controller.api.request import Answer, Query, Request
@@ -53,8 +53,6 @@ DISK_FULL = (
 class Service:
     """Dispatches the requests for the API `name` below the path `mount`. An instance has the declared subclass."""
 
-    only_below: tuple[str, ...] = ()  # See Mount.only_below.
-
     def __new__(cls, name: str, mount: str, *others: Any) -> Service:
         return super().__new__(registry.resolve(_declared(name, mount).dispatcher))
 
@@ -64,13 +62,8 @@ class Service:
         self.microversions = registry.resolve(declared.microversions) if declared.microversions else None
         self.versioned = self.microversions is microversion  # A subclass negotiates any other microversions.
         self.legacy, self.project_in_path = declared.is_legacy, declared.project_in_path
-        self.is_enabled = True
+        self.is_enabled, self.shape = True, shape_of(name)
         self._routes, self._path_alias = routes, declared.path_alias
-
-    @cached_property
-    def shape(self) -> Shape:
-        """Return the function that formats errors. An unused API does not import it."""
-        return shape_of(self.name)
 
     @cached_property
     def variants(self) -> dict[tuple[str, str], list[Route]]:

@@ -112,7 +112,7 @@ def _authorized(
     environ: dict[str, Any], path: str, document: Any, context: RequestContext
 ) -> tuple[Route | None, RequestContext]:
     """Authorize a request as this cloud's own API would, because the cell treats every forwarded user as a member."""
-    api: Service = next(one for one in environ["nova0.apis"] if f"{path}/".startswith(f"{one.mount}/"))
+    api: Service = next(one.service for one in environ["nova0.apis"] if f"{path}/".startswith(f"{one.mount.path}/"))
     if route := api.route_for(environ, path.removeprefix(api.mount), document):
         return route, api.authorized(route, context)
     if "member" not in context.roles:  # A newer cell may have this route, but its role is unknown here.

@@ -49,8 +49,8 @@ def document(request: Request) -> dict[str, Any]:
     """This document, at the microversions that are named, else at the newest."""
     paths: dict[str, dict[str, Any]] = {}
     errors: dict[str, Any] = {}
-    for api in request.environ["nova0.apis"]:
-        if api.is_enabled and not api.legacy:
+    for api in (one.service for one in request.environ["nova0.apis"] if one.is_enabled):
+        if not api.legacy:
             own_paths, own_errors = _described(api, _version(request, api))
             paths |= own_paths
             errors |= own_errors
