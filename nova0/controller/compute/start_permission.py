@@ -3,8 +3,8 @@
 Before it is granted the server can be placed elsewhere at any time; afterwards only that host knows whether it runs,
 and the permission stays until that is known to have ended.
 
-A move gives its target one ahead (`give_ahead`), so that everything is ready there: it counts only once the other host
-has said that the server is off there. The source may say so to the target directly, so it gets none meanwhile.
+A move records its target in advance (`give_ahead`), so that everything is ready there. The source may hand the guest
+to the target directly, so neither host is granted a start until the move removes that record.
 """
 
 from __future__ import annotations
@@ -40,9 +40,9 @@ def grant(store: Store, host: str, uuid: str, generation: int) -> int:
             raise Stale(f"{host}: server {uuid} is at generation {row.generation}, not {generation}")
         others = {one.host: one for one in StartPermissionRow.where("instance_uuid = ?", uuid)}
         ahead = others.pop(host, None)
-        if ahead is not None and ahead.after and not ahead.is_off:
+        if ahead is not None and ahead.after:
             raise StartRefused(f"{host}: server {uuid} may still run on {ahead.after}")
-        if row.host != host and (ahead is None or not ahead.after):
+        if row.host != host:
             raise StartRefused(f"{host}: server {uuid} is placed on {row.host or 'no host'}")
         if target := next((other.host for other in others.values() if other.after == host), None):
             raise StartRefused(f"{host}: server {uuid} may already be running on {target}")
@@ -72,9 +72,9 @@ def held(uuid: str, host: str) -> bool:
 
 
 def give_ahead(uuid: str, host: str, after: str) -> None:
-    """In a transaction: `host` may start the server once it is off on the host `after`, and no earlier target may."""
+    """Record that the server moves from `after` to `host`, instead of an earlier target. Call this in a transaction."""
     StartPermissionRow.delete().where(
-        StartPermissionRow.instance_uuid == uuid, StartPermissionRow.after == after, ~StartPermissionRow.is_off
+        StartPermissionRow.instance_uuid == uuid, StartPermissionRow.after == after
     ).execute()
     StartPermissionRow.put(instance_uuid=uuid, host=host, after=after)
 
@@ -84,18 +84,6 @@ def take_back_ahead(uuid: str) -> None:
     StartPermissionRow.delete().where(
         StartPermissionRow.instance_uuid == uuid, StartPermissionRow.after.is_null(False)
     ).execute()
-
-
-def went_off(uuid: str, host: str, generation: int) -> None:
-    """In a transaction: that host has said that it runs the server no more, or was fenced. The one to which it moves
-    may start it, and it alone. Raises Stale where that was said at another `generation`, and so of another move."""
-    present = InstanceRow.known("uuid", uuid).generation
-    if present != generation:
-        raise Stale(f"{host}: server {uuid} is at generation {present}, not {generation}")
-    StartPermissionRow.delete().where(
-        StartPermissionRow.instance_uuid == uuid, StartPermissionRow.host == host
-    ).execute()
-    StartPermissionRow.change({"instance_uuid": uuid, "after": host}, is_off=True)
 
 
 def withdraw(uuid: str, next_host: str = "") -> None:

@@ -223,7 +223,7 @@ class StartPermissionRow(Table):
     host = CharField()
     until = FloatField(null=True)  # wall clock, for show: the host counts by its own; None: it has not asked yet
     after = CharField(null=True)  # the host from which the server moves here, for one that was given ahead
-    is_off = BooleanField(default=False)  # there: only then it counts
+    is_off = BooleanField(default=False)  # This column is unused, and no release has set it.
 
     class Meta:
         table_name = "start_permission"

@@ -104,25 +104,18 @@ def test_no_other_host_may(cloud, host, uuid):
     assert cloud.row(uuid).host == "lab1"
 
 
-def test_the_target_of_a_move_may_start_it_only_once_the_other_host_says_it_is_off(cloud, host, uuid):
+def test_neither_host_may_start_it_during_a_move(cloud, host, uuid):
     target, write = cloud.host("lab2"), cloud.store.write
     write(lambda: start_permission.give_ahead(uuid, "lab2", after="lab1"))
     assert leave(cloud, target, uuid) == f"lab2: server {uuid} may still run on lab1"
     assert leave(cloud, host, uuid) == f"lab1: server {uuid} may already be running on lab2"
-    generation = cloud.row(uuid).generation
-    with pytest.raises(Stale):  # the answer of an earlier move
-        write(lambda: start_permission.went_off(uuid, "lab1", generation - 1))
-    write(lambda: start_permission.went_off(uuid, "lab1", generation))
-    assert leave(cloud, host, uuid) == f"lab1: server {uuid} may already be running on lab2"
-    assert leave(cloud, target, uuid) > 0 and leave(cloud, target, uuid) > 0
     write(lambda: start_permission.withdraw(uuid))
     assert leave(cloud, target, uuid) == f"lab2: server {uuid} is placed on lab1"
 
 
 def test_a_move_that_chose_another_target_leaves_the_first_no_permission(cloud, host, uuid):
-    first, second, generation = cloud.host("lab2"), cloud.host("lab3"), cloud.row(uuid).generation
+    first, second = cloud.host("lab2"), cloud.host("lab3")
     cloud.store.write(lambda: start_permission.give_ahead(uuid, "lab2", after="lab1"))
     cloud.store.write(lambda: start_permission.give_ahead(uuid, "lab3", after="lab1"))
-    cloud.store.write(lambda: start_permission.went_off(uuid, "lab1", generation))
-    assert leave(cloud, second, uuid) > 0
+    assert leave(cloud, second, uuid) == f"lab3: server {uuid} may still run on lab1"
     assert leave(cloud, first, uuid) == f"lab2: server {uuid} is placed on lab1"
