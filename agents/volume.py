@@ -84,10 +84,10 @@ class VolumeAgent(VolumeAPI):
         self._machine.captures.begin(capture_id, partial(sources.volume, self._volumes, volume, bitmaps))
 
     def lun_size(self, volume: Volume) -> int:
-        return self._volumes.iscsi_pool(volume).lun_size(volume.lun or "")
+        return self._volumes.driver_of_lun(volume).lun_size(volume.lun or "")
 
     def lun_target(self, volume: Volume) -> IscsiTarget:
-        return self._volumes.iscsi_pool(volume).target(volume.lun or "")
+        return self._volumes.driver_of_lun(volume).lun_target(volume.lun or "")
 
     def disconnect(self, attachment_id: str, export_name: str) -> None:
         self._machine.connectors.revoke(attachment_id, export_name)

@@ -84,7 +84,10 @@ class Capabilities(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def shares_volumes(self) -> bool:
-        """Return whether a guest may have a multiattach volume, which its host must not cache."""
+        """Return whether a guest may have a multiattach volume, which its host must not cache.
+
+        Xen caches volumes. Hosts of earlier releases report only their mode, so this cannot be a field.
+        """
         return self.volume_kind != MOUNT and self.vm_mode != XEN
 
     def traits(self) -> set[str]:

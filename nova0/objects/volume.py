@@ -48,6 +48,11 @@ class Pool(msgspec.Struct, frozen=True, kw_only=True):
     shared: Word = ""  # the same on all hosts that name one Ceph pool or iSCSI portal
     trouble: Line = ""  # why it takes nothing now, with the remedy
 
+    @property
+    def has_luns(self) -> bool:
+        """Return whether the pool only offers existing LUNs. Released hosts report only the driver's name."""
+        return self.driver == "iscsi"
+
 
 class VolumeLabel(msgspec.Struct, frozen=True, kw_only=True):
     """Identifies a volume to a store that was restored. After a migration, `id` differs from the ID in the pool."""

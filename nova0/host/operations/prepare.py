@@ -20,7 +20,7 @@ from nova0.host.metadata import vendor_data
 from nova0.host.operations import instant
 from nova0.host.virt import capabilities
 from nova0.host.virt.driver import GuestDisks, config_drive_name
-from nova0.objects.capabilities import EXTERNAL, XEN
+from nova0.objects.capabilities import EXTERNAL
 from nova0.objects.errors import DriverError
 from nova0.objects.host import GuestInfo
 from nova0.objects.image import ImageRef
@@ -169,11 +169,11 @@ def _as_described_to_guest(guests: Guests, instance: Instance, networks: list[Ne
     """Give a guest on another machine a config drive with static addresses, because it has no metadata service and no
     DHCP from nova0. It still uses DHCP on a network that relies on the physical network's DHCP server.
 
-    A Xen guest that boots its own kernel gets a config drive too, because cloud-init finds no SMBIOS there."""
-    declared = capabilities.of(type(guests.driver.for_server(instance)))
-    if declared.vm_mode == XEN and not instance.origin.kernel:
+    A guest that boots its own kernel without SMBIOS gets one too, because cloud-init cannot detect the cloud."""
+    driver = type(guests.driver.for_server(instance))
+    if driver.lacks_smbios and not instance.origin.kernel:
         return replace(instance, config_drive=True)
-    if declared.port_kind != EXTERNAL:
+    if capabilities.of(driver).port_kind != EXTERNAL:
         return instance
     external_dhcp = {view.id for view in networks if view.learns}
 

@@ -161,6 +161,7 @@ class Driver(ABC):
     packages: ClassVar[dict[str, str]] = {}
     guest_options: ClassVar[tuple[str, ...]] = ()
     simulated: ClassVar[bool] = False
+    lacks_smbios: ClassVar[bool] = False  # cloud-init in its guests finds only a config drive.
     listener = compat.ListenerAttribute()
 
     def __init_subclass__(cls) -> None:

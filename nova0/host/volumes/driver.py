@@ -19,7 +19,7 @@ from nova0.objects.backup import Bitmaps
 from nova0.objects.errors import ImageUnusable, NotSupported
 from nova0.objects.host import Trouble
 from nova0.objects.image import ImageRef
-from nova0.objects.volume import CopyFormat, Export, Pool, Source, Targets, Volume
+from nova0.objects.volume import CopyFormat, Export, IscsiTarget, Pool, Source, Targets, Volume
 
 GIB = 1024**3
 CAPTURE_SNAPSHOT = "00000000-0000-4000-8000-000000000000"
@@ -77,6 +77,8 @@ class VolumeDriver(ABC):
     extends_online: ClassVar[bool] = False
     monitors_pool: ClassVar[bool] = False  # `pool` returns at once, and each change in it is reported immediately.
     shared: ClassVar[bool] = False  # its volumes are on no host: others may take them over, and none goes with this one
+    has_luns: ClassVar[bool] = False  # Its volumes exist before nova0 manages them, so `create` is never called.
+    knows_exports: ClassVar[bool] = True  # If this is false, `exports` does not show who uses a volume.
 
     def __init__(self, backend: str, argument: str, machine: Machine) -> None:
         """Touches nothing. `argument` is the end of its entry in `volume_backends`: raises ValueError for a bad one."""
@@ -113,6 +115,14 @@ class VolumeDriver(ABC):
     def size_of(self, volume_id: str) -> int | None:
         """Bytes of a volume that is whole in a shared pool, whichever host made it."""
         return None
+
+    def lun_size(self, lun: str) -> int:
+        """Log in to the LUN TARGET/NUMBER, and return its size in bytes. Only a driver with `has_luns` is asked."""
+        raise NotSupported(f"the pool {self.backend} has no LUNs")
+
+    def lun_target(self, lun: str) -> IscsiTarget:
+        """Return the login with which the host of a guest reaches a LUN."""
+        raise NotSupported(f"the pool {self.backend} has no LUNs")
 
     def close(self) -> None:
         """The process ends; exports are served on."""

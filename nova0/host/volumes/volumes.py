@@ -16,7 +16,6 @@ from msgspec.structs import replace
 from nova0.host.guests.locks import Locks
 from nova0.host.volumes.driver import CAPTURE_SNAPSHOT, GIB, Check, Image, Machine, VolumeDriver
 from nova0.host.volumes.encryption import container
-from nova0.host.volumes.iscsi.driver import IscsiVolumeDriver
 from nova0.host.volumes.offered import Offered
 from nova0.host.volumes.records import Record, Records
 from nova0.mesh.errors import StoreMismatch
@@ -106,9 +105,9 @@ class Volumes:
         with self._errors(volume):
             return self._driver(volume).exports(volume.id)
 
-    def iscsi_pool(self, volume: Volume) -> IscsiVolumeDriver:
-        """Return the driver of an iSCSI volume, or raise VolumeError."""
-        if not isinstance(driver := self._driver(volume), IscsiVolumeDriver) or not volume.lun:
+    def driver_of_lun(self, volume: Volume) -> VolumeDriver:
+        """Return the driver of a volume that is an existing LUN, or raise VolumeError."""
+        if not (driver := self._driver(volume)).has_luns or not volume.lun:
             raise VolumeError(f"{self.machine.host}: volume {volume.id} is not a LUN in an iSCSI pool")
         return driver
 
@@ -231,7 +230,7 @@ class Volumes:
             if len({export.name for export in exports}) < len(exports):
                 raise VolumeError("two exports have the same name")
             driver = self._driver(self._admit(volume).volume)
-            if doubt and exports and volume.lun:
+            if doubt and exports and not driver.knows_exports:
                 raise StoreMismatch(f"{self.machine.host}: another guest may be using volume {volume.id}: {doubt}")
             if doubt and any(export not in exports for export in driver.exports(volume.id)):
                 raise StoreMismatch(
@@ -396,10 +395,10 @@ class Volumes:
             return record
 
     def _record_lun(self, volume: Volume) -> None:
-        """Record an iSCSI volume when the controller first names it, because no host creates such a volume."""
+        """Record a LUN when the controller first names it, because no host creates such a volume."""
         with self.records.lock:
             if volume.lun and self.records.get(volume.id) is None:
-                driver = self._driver(volume)
+                driver = self.driver_of_lun(volume)
                 self.records.note_pool(driver.backend, driver.entry)
                 self.records.put(Record(volume=volume, state="whole"))
                 driver.admit(volume)

@@ -79,7 +79,7 @@ def offers(view: PoolView, key: str, wanted: str) -> bool:
 def _conditions(volume: VolumeRow, type_: VolumeTypeRow, hints: Mapping[str, Any]) -> Iterator[Condition]:
     if bound := _bound_to(volume):
         yield lambda view: (view.host, view.pool.backend) == bound, "none contains the volume or its source"
-    yield lambda view: view.pool.driver != "iscsi", "none can create volumes: an iSCSI pool has only existing LUNs"
+    yield lambda view: not view.pool.has_luns, "none can create volumes: an iSCSI pool has only existing LUNs"
     yield lambda view: view.alive, "none is on a host that is up: ask an admin to check `nova0 agents`"
     if volume.host is None:
         yield lambda view: not view.disabled, "none is enabled: ask an admin to check `openstack volume service list`"

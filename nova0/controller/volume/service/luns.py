@@ -92,7 +92,7 @@ def _find_pool(caller: Caller, name: str) -> pools.PoolView:
     named = [view for view in known if name in (view.pool.backend, view.service, view.name)]
     if not named:
         raise BadRequest(f"Invalid host: no pool is named {name}. See `openstack volume service list`.")
-    if any(view.pool.driver != "iscsi" for view in named):
+    if not all(view.pool.has_luns for view in named):
         raise Unimplemented(f"nova0 can manage existing volumes only in iSCSI pools, and {name} is not one.")
     usable = [view for view in named if view.alive and not view.disabled and not view.pool.trouble]
     if not usable:

@@ -33,6 +33,7 @@ MIN_GUEST_MEMORY_MB = 512
 
 class XenDriver(DomainDriver):
     name: ClassVar[str] = "xen"
+    lacks_smbios: ClassVar[bool] = True
     capabilities: ClassVar[Capabilities] = Capabilities(
         vm_mode=XEN,
         port_kind=VETH,

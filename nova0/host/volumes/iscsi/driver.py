@@ -30,6 +30,8 @@ INSPECT_TIMEOUT_S = 20.0
 class IscsiVolumeDriver(VolumeDriver):
     name = "iscsi"
     shared = True
+    has_luns = True
+    knows_exports = False
 
     def __init__(self, backend: str, argument: str, machine: Machine) -> None:
         super().__init__(backend, argument, machine)
@@ -67,12 +69,11 @@ class IscsiVolumeDriver(VolumeDriver):
             trouble = f"pool {self.backend}: {error.message}"
         return Pool(backend=self.backend, driver=self.name, total_gb=0, free_gb=0, shared=self._shared, trouble=trouble)
 
-    def target(self, lun: str) -> IscsiTarget:
+    def lun_target(self, lun: str) -> IscsiTarget:
         return IscsiTarget(login=login.read(self.argument), lun=lun)
 
     def lun_size(self, lun: str) -> int:
-        """Log in to the LUN TARGET/NUMBER, and return its size in bytes."""
-        target, deadline = self.target(lun), time.monotonic() + INSPECT_TIMEOUT_S
+        target, deadline = self.lun_target(lun), time.monotonic() + INSPECT_TIMEOUT_S
         name = "json:" + json.dumps({"driver": "raw", "file": login.block_node(target)})
 
         def check() -> None:
