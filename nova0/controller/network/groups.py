@@ -41,11 +41,11 @@ def default_group(project_id: str) -> SecurityGroupRow:
     return rows[0] if rows else make(name=DEFAULT, project_id=project_id, description="Default security group")
 
 
-def make(*, ipv6_rules: bool = True, **values: Any) -> SecurityGroupRow:
-    """Create a group with the default rules for its kind."""
+def make(ethertypes: tuple[str, ...] | None = None, **values: Any) -> SecurityGroupRow:
+    """Create a group with the default rules for its kind, or with those of them that have these ethertypes."""
     row = SecurityGroupRow.create(**values)
     for rule in DefaultRuleRow.where("used_in_default_sg" if row.name == DEFAULT else "used_in_non_default_sg"):
-        if rule.ethertype == "IPv6" and not ipv6_rules:
+        if ethertypes and rule.ethertype not in ethertypes:
             continue
         SecurityGroupRuleRow.create(
             security_group_id=row.id,

@@ -114,17 +114,19 @@ def update(
 
 @service_call("compute PUT /servers/{id}", needs="member", resource="server")
 @transactional
-def set_deletion_rules(
-    caller: Caller,
-    server_id: str,
-    *,
-    deletion_protected: bool | UnsetType = UNSET,
-    delete_on_shutdown: bool | UnsetType = UNSET,
-) -> None:
-    """Change when a server is deleted. A server in a cell can be protected, but this cloud cannot see it shut down."""
-    row = instances.get(server_id, caller.context, in_cell=delete_on_shutdown is not True)
+def set_deletion_protection(caller: Caller, server_id: str, is_protected: bool) -> None:
+    _change_spec(caller, instances.get(server_id, caller.context, in_cell=True), deletion_protected=is_protected)
+
+
+@service_call("compute PUT /servers/{id}", needs="member", resource="server")
+@transactional
+def set_delete_on_shutdown(caller: Caller, server_id: str, is_wanted: bool) -> None:
+    """Refuse to enable this for a server in a cell, because this cloud cannot see it shut down."""
+    _change_spec(caller, instances.get(server_id, caller.context, in_cell=not is_wanted), delete_on_shutdown=is_wanted)
+
+
+def _change_spec(caller: Caller, row: InstanceRow, **changes: bool) -> None:
     preconditions.check("update", preconditions.UPDATE, row, caller.context)
-    changes = _given(deletion_protected=deletion_protected, delete_on_shutdown=delete_on_shutdown)
     InstanceRow.change({"uuid": row.uuid}, spec=msgspec.structs.replace(row.spec, **changes), updated_at=now())
 
 

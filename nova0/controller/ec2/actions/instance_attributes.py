@@ -111,9 +111,9 @@ def _modify(account: Account, instance_id: str, row: InstanceRow, name: str, new
     elif name == "userData":
         servers.set_user_data(account.caller, row.uuid, checked_user_data(new))
     elif name == "disableApiTermination":
-        servers.set_deletion_rules(account.caller, row.uuid, deletion_protected=new)
+        servers.set_deletion_protection(account.caller, row.uuid, new)
     elif name == "instanceInitiatedShutdownBehavior":
-        servers.set_deletion_rules(account.caller, row.uuid, delete_on_shutdown=terminates(new))
+        servers.set_delete_on_shutdown(account.caller, row.uuid, terminates(new))
     elif name == "disableApiStop":
         account.save(instance_id, stop_protected=new)
     elif name == "sourceDestCheck":

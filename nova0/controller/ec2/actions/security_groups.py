@@ -174,6 +174,7 @@ def _has_ipv6(account: Account, vpc_id: str) -> bool:
 
 
 def _create(account: Account, name: str, description: str, vpc_id: str) -> str:
-    spec = security_groups.SecurityGroupSpec(name=name, description=description)
-    [(row, _)] = security_groups.create(account.caller, spec, ipv6_rules=_has_ipv6(account, vpc_id))
+    ethertypes = ("IPv4", "IPv6") if _has_ipv6(account, vpc_id) else ("IPv4",)
+    spec = security_groups.SecurityGroupSpec(name=name, description=description, ethertypes=ethertypes)
+    [(row, _)] = security_groups.create(account.caller, spec)
     return str(account.save(GROUP.id_of(row.id), vpc=vpc_id).id)

@@ -27,6 +27,7 @@ class SecurityGroupChanges(Spec, kw_only=True):
 class SecurityGroupSpec(SecurityGroupChanges, kw_only=True):
     project_id: str | None = None
     tenant_id: str | None = None
+    ethertypes: tuple[str, ...] | None = None  # If this is set, the group gets only the default rules for these.
 
 
 class SecurityGroup(NamedTuple):
@@ -64,23 +65,23 @@ def find(caller: Caller, id: str) -> SecurityGroupRow:
 
 
 @service_call("network POST /security-groups", needs="member", resource="security_group")
-def create(caller: Caller, *specs: SecurityGroupSpec, ipv6_rules: bool = True) -> list[SecurityGroup]:
-    """Create groups with the default rules. Without `ipv6_rules`, they get only those for IPv4."""
+def create(caller: Caller, *specs: SecurityGroupSpec) -> list[SecurityGroup]:
+    """Create groups with the default rules."""
 
     def transaction() -> list[SecurityGroup]:
-        created = [_insert(caller, spec, ipv6_rules) for spec in specs]
+        created = [_insert(caller, spec) for spec in specs]
         return [SecurityGroup(row, _rules(row.id)) for row in created]
 
     return caller.store.write(transaction)
 
 
-def _insert(caller: Caller, spec: SecurityGroupSpec, ipv6_rules: bool) -> SecurityGroupRow:
+def _insert(caller: Caller, spec: SecurityGroupSpec) -> SecurityGroupRow:
     project_id = access.owner(caller, spec.project_id, spec.tenant_id)
     if spec.name == groups.DEFAULT:
         raise errors.Conflict("Default security group already exists.", "SecurityGroupDefaultAlreadyExists")
     groups.default_group(project_id)
     quotas.check(resources.SECURITY_GROUP, project_id)
-    return groups.make(ipv6_rules=ipv6_rules, project_id=project_id, **({"name": ""} | spec.given(*_COLUMNS)))
+    return groups.make(spec.ethertypes, project_id=project_id, **({"name": ""} | spec.given(*_COLUMNS)))
 
 
 @service_call("network PUT /security-groups/{id}", needs="member", resource="security_group")
