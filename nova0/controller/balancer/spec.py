@@ -45,6 +45,7 @@ SPEC = ServiceSpec(
     catalog=(Catalog("load-balancer", "octavia", "/load-balancer", is_fallback=True),),
     tables=("balancer.tables",),
     quota_report="balancer.quotas:report",
+    quota_prefix="lb_",
     quotas=(
         Quota("lb_loadbalancer", 20, "Maximum load balancers per project. -1: no limit."),
         *(Quota(f"lb_{kind}", -1) for kind in ("listener", "pool", "member", "healthmonitor", "l7policy", "l7rule")),

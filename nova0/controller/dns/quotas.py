@@ -10,11 +10,11 @@ from nova0.controller.dns.spec import SPEC
 from nova0.controller.errors import ApiError, BadRequest, Forbidden
 from nova0.controller.quota import declared, enforcement, remedy
 
-NAMES = [one.name.removeprefix("dns_") for one in SPEC.quotas]
+NAMES = [one.name.removeprefix(SPEC.quota_prefix) for one in SPEC.quotas]
 
 
 def limits_of(project_id: str) -> dict[str, int]:
-    return {name.removeprefix("dns_"): limit for name, limit in declared.limits_of(SPEC, project_id).items()}
+    return declared.api_limits(SPEC, project_id)
 
 
 def admit(project_id: str, **amounts: tuple[int, int]) -> None:
@@ -30,7 +30,7 @@ def check(project_id: str, limits: Mapping[str, int], **amounts: tuple[int, int]
             f"Quota exceeded for {one.resource}: {one.used + one.requested} are needed, and the limit is {one.limit}."
         )
         # Other projects write to a shared zone, and they may not know the name of its owner.
-        advice = remedy.by_id(project_id, [one._replace(resource=f"dns_{one.resource}")])
+        advice = remedy.by_id(project_id, [one._replace(resource=SPEC.quota_prefix + one.resource)])
         raise ApiError(413, f"{message} {advice}", kind="over_quota")
 
 
@@ -47,5 +47,4 @@ def update(caller: Caller, project_id: str, limits: Mapping[str, int | None]) ->
     """Set some limits. None restores the default."""
     if ProjectRow.one("id", project_id) is None:
         raise BadRequest(f"The project {project_id} does not exist.", "invalid_project")
-    declared.change(project_id, {f"dns_{name}": limit for name, limit in limits.items()})
-    return limits_of(project_id)
+    return declared.change_api_limits(SPEC, project_id, limits)

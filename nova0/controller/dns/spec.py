@@ -47,6 +47,7 @@ SPEC = ServiceSpec(
     owned=(Owned("DNS zones", "dns_zone", "dns.zones:purge", quota="dns_zones"),),
     dependents=(Dependent("dns_task", on_reset=True),),
     parts=("dns_recordset", "dns_share"),
+    quota_prefix="dns_",
     quotas=(
         Quota("dns_zones", 10, "Maximum DNS zones per project."),
         Quota("dns_zone_recordsets", 20_000, "Maximum record sets per DNS zone."),

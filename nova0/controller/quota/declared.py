@@ -45,6 +45,25 @@ def limits_of(spec: ServiceSpec, project_id: str, configured: Mapping[str, int] 
     return effective_limits(configured or defaults(spec), spec.catalog_ids, project_id, names)
 
 
+def overrides(spec: ServiceSpec) -> dict[str, dict[str, int]]:
+    """Return the limits that administrators have set in a service, ordered by project."""
+    found: dict[str, dict[str, int]] = {}
+    for row in QuotaRow.select().where(QuotaRow.resource.in_(list(defaults(spec)))).order_by(QuotaRow.project_id):
+        found.setdefault(row.project_id, {})[row.resource] = row.hard_limit
+    return found
+
+
+def api_limits(spec: ServiceSpec, project_id: str) -> dict[str, int]:
+    """Return a project's limits under the names that the service's own API uses."""
+    return {name.removeprefix(spec.quota_prefix): limit for name, limit in limits_of(spec, project_id).items()}
+
+
+def change_api_limits(spec: ServiceSpec, project_id: str, limits: Mapping[str, int | None]) -> dict[str, int]:
+    """Set some limits by the names of the service's own API, and return all. None restores a default."""
+    change(project_id, {spec.quota_prefix + name: limit for name, limit in limits.items()})
+    return api_limits(spec, project_id)
+
+
 def change(project_id: str, limits: Mapping[str, int | None]) -> None:
     """Set some limits of a project or a quota class. None restores the default."""
     for name, limit in limits.items():

@@ -7,7 +7,6 @@ from collections.abc import Mapping
 from nova0.controller.caller import Caller, service_call, transactional
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import now
-from nova0.controller.db.compute_tables import QuotaRow
 from nova0.controller.db.identity_tables import ProjectRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.errors import Forbidden, NotFound
@@ -36,14 +35,6 @@ def admit(project_id: str, *, secrets: int = 0, containers: int = 0, size: int =
 def report(context: RequestContext, project_id: str) -> declared.Report:
     """Return the limits and the usage for `nova0 quota`."""
     return declared.Report(declared.limits_of(SPEC, project_id), _usage(project_id))
-
-
-def overrides() -> dict[str, dict[str, int]]:
-    """Return the limits that administrators have set, by project. Call this inside a transaction."""
-    found: dict[str, dict[str, int]] = {}
-    for row in QuotaRow.select().where(QuotaRow.resource.in_(NAMES)).order_by(QuotaRow.project_id):
-        found.setdefault(row.project_id, {})[row.resource] = row.hard_limit
-    return found
 
 
 @service_call("key-manager PUT /project-quotas/{id}", needs="admin", resource="quota")

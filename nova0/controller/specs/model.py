@@ -201,6 +201,7 @@ class ServiceSpec:
     outlive_hosts: tuple[str, ...] = ()  # Only the rows of these tables may name a host after it has left.
     without_login: Mapping[str, Expiry] | None = None  # A service that has `owned` must list the kinds that need none.
     quotas: tuple[Quota, ...] = ()
+    quota_prefix: str = ""  # All quotas share one table, so their names may have a prefix that the service's API omits.
     quota_report: Reference = ""  # It returns a `quota.declared.Report`. By default, the rows of `owned` are counted.
     data: tuple[Data, ...] = ()
     keys: tuple[str, ...] = ()  # Each of these files must match state_files.KEY_PATTERN.

@@ -28,15 +28,13 @@ def effective(request: Request) -> dict[str, Any]:
 
 @route("GET", "/project-quotas", needs="admin", query=views.PAGE_QUERY)
 def index(request: Request) -> dict[str, Any]:
-    found = [
-        {"project_id": id, "project_quotas": _view(one)} for id, one in request.store.read(quotas.overrides).items()
-    ]
+    found = [{"project_id": id, "project_quotas": _view(one)} for id, one in _overrides(request).items()]
     return views.page_of_list(request, "project_quotas", found)
 
 
 @route("GET", "/project-quotas/<project_id>", needs="admin")
 def show(request: Request, project_id: str) -> dict[str, Any]:
-    if limits := request.store.read(quotas.overrides).get(project_id):
+    if limits := _overrides(request).get(project_id):
         return {"project_quotas": _view(limits)}
     raise NotFound(f"Project {project_id} has no quotas of its own.")
 
@@ -49,6 +47,10 @@ def update(request: Request, project_id: str) -> None:
 @route("DELETE", "/project-quotas/<project_id>", needs="admin", success=204)
 def delete(request: Request, project_id: str) -> None:
     quotas.replace(request, project_id, {})
+
+
+def _overrides(request: Request) -> dict[str, dict[str, int]]:
+    return request.store.read(lambda: declared.overrides(SPEC))
 
 
 def _view(limits: dict[str, int], unlimited: int | None = None) -> dict[str, int | None]:
