@@ -1,15 +1,12 @@
 """Tests the lvm volume driver in an emulated machine, whose kernel has device-mapper. A real guest runs outside it."""
 
-import os
-import signal
-import subprocess
 from functools import partial
 
 import pytest
 
+from tests.vm import emulated_machine
 from tests.vm import writer as writers
-from tests.vm.hosts import run
-from tests.vm.test_debian13 import FRESH, INSTALL, VM_ADDRESS, connect_options
+from tests.vm.test_debian13 import INSTALL
 from tests.vm.test_operations import RealCloud
 from tests.vm.test_three_hosts import Lab
 from tests.waiting import wait_until
@@ -34,30 +31,19 @@ SETUP = """
 @pytest.fixture(scope="module")
 def box(switch, tmp_path_factory):
     """Boot the machine, and provide a function that runs a shell script in it."""
-    run("ssh-keygen", "-qN", "", "-t", "ed25519", "-f", key := str(tmp_path_factory.mktemp("ssh") / "key"))
-    connect, address = connect_options(switch)
-    before = (
-        f"scripts/demo --prepare && {INSTALL} lvm2 thin-provisioning-tools openssh-server && {address} && "
-        f"{PIP} install -qe '.[test]' && {PYTHON} -m compileall -q nova0 agents && "
-        "install -D /srv/key.pub /root/.ssh/authorized_keys"
+    prepare = (
+        f"scripts/demo --prepare && {INSTALL} lvm2 thin-provisioning-tools && "
+        f"{PIP} install -qe '.[test]' && {PYTHON} -m compileall -q nova0 agents"
     )
     idle = ["sh", "-c", "rmdir /etc/nova0-fresh/running; sleep infinity"]  # The machine may then be reset.
-    ssh = ["ip", "netns", "exec", switch.namespace, "ssh", "-F/dev/null", f"-i{key}", "-oServerAliveInterval=20"]
-    ssh += ["-oStrictHostKeyChecking=no", f"-oUserKnownHostsFile={key}.hosts", f"root@{VM_ADDRESS}"]
+    with emulated_machine.started(switch, tmp_path_factory.mktemp("ssh"), prepare, *idle) as machine:
 
-    def shell(script, **how):
-        assert machine.poll() is None, "the machine has stopped"
-        return run(*ssh, f"set -e\n{script}", timeout_s=5400, **how)
+        def shell(script, **how):
+            return machine.run(f"set -e\n{script}", timeout_s=5400, **how)
 
-    command = [FRESH, "--vm", *connect, "--copy", f"{key}.pub", "--before", before, *idle]
-    with subprocess.Popen(command, start_new_session=True) as machine:
-        try:
-            wait_until(lambda: shell("echo up", check=False), **SLOWLY)
-            yield shell
-            assert 'apparmor="DENIED"' not in shell("dmesg")
-        finally:
-            if machine.poll() is None:
-                os.killpg(machine.pid, signal.SIGTERM)
+        wait_until(lambda: shell("echo up", check=False), **SLOWLY)
+        yield shell
+        assert 'apparmor="DENIED"' not in shell("dmesg")
 
 
 class TestCloud:
