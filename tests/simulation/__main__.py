@@ -120,8 +120,11 @@ def main():
     running, results, waiting = {}, {}, list(args.seed)
     try:
         setup.prepare(lambda: runpy.run_path(str(TOP / "tests/additions/service/sitecustomize.py")))
+        from nova0.host.notes.feature import Notes
+
         from tests.simulation import cases, unattended
 
+        Notes._apply = lambda _: None  # The sample service's daemon is a real process, which a simulation cannot have.
         if not (scenario := vars(cases).get(args.case) if args.case else unattended.main):
             sys.exit(f"simulate: tests/simulation/cases.py has no function {args.case}")
         warm_up()
