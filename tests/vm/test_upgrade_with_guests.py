@@ -201,11 +201,12 @@ def upgrade_with_guests(lab: ReleasedLab, release: Release, backup_dir: Path, we
     assert {server["status"] for server in lab.servers().values()} == {"ACTIVE"}
     if release is V0_3_0:
         assert set(daemons.values()) == {"dnsmasq", "resolver", "haproxy", "knotd", "libvirtd"}
-        # The resolver has to restart, because its configuration gains the name server's own name.
-        assert {name for _, name in lab.daemons().items() ^ daemons.items()} == {"resolver"}
+        assert lab.daemons() == daemons
         lab.do("dns", "set", "new.lab.example", "A", "192.0.2.2")
         lab.do("balancer", "add", "front", "second")
         assert "192.0.2.2" in lab.do("ssh", "second", "nslookup new.lab.example; true")
+        assert "Name:" in lab.do("ssh", "second", "nslookup ns.nova0.internal; true")  # Release 0.3.0 lacked this name.
+        assert {name for _, name in daemons.items() - lab.daemons().items()} <= {"haproxy"}  # A new member reloads it.
         lab.do("balancer", "delete", "front", "--yes")
         lab.do("dns", "delete", "lab.example", "--yes")
         wait_until(lambda: not {"haproxy", "knotd"} & set(lab.daemons().values()), "the adopted daemons have stopped")

@@ -30,6 +30,7 @@ LEASE_TIME6 = "10m"  # a lease is of a client's identifier: a guest that was reb
 ADVERTISED_S = 60  # between router advertisements that nobody asked for
 _DEFAULT = "0.0.0.0/0"
 STOP_S = 5.0
+_LOCAL_DOMAIN = "nova0.internal"  # No query below it is forwarded.
 _NO_UPSTREAM = Upstream()
 _LABEL = r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
 _NAME = re.compile(rf"(?=.{{1,253}}\Z){_LABEL}(?:\.{_LABEL})*")
@@ -88,10 +89,13 @@ class Dhcp:
         """
         lines = [*_resolver(views[0], self, place, zones), *upstream.dnsmasq_lines(), f"port={port}", "no-negcache"]
         lines += [f"server=/{zone}/{server}" for zone in zones for server in servers]
+        names = _names(views)
         if ns_name:  # A guest cannot reach the hosts, so its own resolver stands in for the zones' name servers.
             own = views[0].gateways or [subnet.served_from for subnet in views[0].subnets6]
-            lines += [f"local=/{ns_name[:-1]}/", *(f"host-record={ns_name[:-1]},{address}" for address in own)]
-        self._run(place, _written(lines), {self._names: _names(views)}, set())
+            names += _written([f"{address} {ns_name[:-1]}" for address in own])
+            if not ns_name.endswith(f".{_LOCAL_DOMAIN}."):  # Another line would restart a released version's resolver.
+                lines.append(f"local=/{ns_name[:-1]}/")
+        self._run(place, _written(lines), {self._names: names}, set())
 
     def keep(self, place: Place) -> None:
         """Run there and serve nothing. Raises NetworkError."""
@@ -238,7 +242,7 @@ def _basics(dhcp: Dhcp, place: Place) -> list[str]:
 
 def _resolver(view: NetworkView, dhcp: Dhcp, place: Place, zones: Iterable[str] = ()) -> list[str]:
     lines = [*_basics(dhcp, place), f"interface={view.leg}", "except-interface=lo", "bind-dynamic"]
-    lines += ["no-hosts", "no-resolv", f"addn-hosts={dhcp._names}", "local=/nova0.internal/"]
+    lines += ["no-hosts", "no-resolv", f"addn-hosts={dhcp._names}", f"local=/{_LOCAL_DOMAIN}/"]
     domain = view.domain or ""
     if domain.endswith(".internal") and not any(f".{domain}".endswith(f".{zone}") for zone in zones):
         lines.append(f"local=/{domain}/")
