@@ -1,8 +1,17 @@
-"""Declares the nouns of `nova0 NOUN VERB`. The help, the suggestions and the completion are derived from them."""
+"""Declares the nouns of `nova0 NOUN VERB`. The help, the suggestions, the completion and the look-up use them.
+
+`nova0 --help` imports this module, so it must not import the API client.
+"""
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from nova0.cli import near
+from nova0.cli.failure import Failure
+
+if TYPE_CHECKING:
+    from nova0.cli.cloud.cloud import Cloud
 
 
 class Noun(NamedTuple):
@@ -11,16 +20,51 @@ class Noun(NamedTuple):
     name: str
     summary: str = ""  # A noun that is also a command has that command's help instead.
     other_names: tuple[str, ...] = ()  # Users of other tools try these words.
-    collection: tuple[str, str, str] | None = None  # This service, path and key list the names for completion.
+    collection: tuple[str, str, str] | None = None  # This service, path and key list the names and IDs.
+    has_details: bool = False  # `find` reads PATH/detail, because commands need more than the name and the ID.
 
+    def find(self, cloud: Cloud, name: str, **filters: str) -> dict[str, Any]:
+        """Return the resource with this name or ID. Raise Failure unless the collection has exactly one."""
+        assert self.collection is not None
+        service, path, key = self.collection
+        listed = cloud.pages(service, f"{path}/detail" if self.has_details else path, key, **filters)
+        return chosen(list(listed), name, self.name)
+
+
+def chosen(items: list[dict[str, Any]], name: str, kind: str) -> dict[str, Any]:
+    """Return the item with this name or ID, or the image with this digest. Raise Failure unless exactly one matches."""
+    same = [item for item in items if name in (item["id"], item["name"])]
+    if not same and kind == "image" and len(name) >= 12:
+        from nova0.objects.oci import DIGEST_PROPERTY
+
+        prefix = f"sha256:{name.removeprefix('sha256:')}"
+        same = [item for item in items if item.get(DIGEST_PROPERTY, "").startswith(prefix)]
+    if not same:
+        raise Failure(f"no {kind} {name!r}: {near.instead(name, [item['name'] for item in items])}")
+    if len(same) > 1:
+        raise Failure(f"{len(same)} {kind}s are named {name!r}: use the ID")
+    return same[0]
+
+
+SERVER = Noun("server", "Manage servers", ("instance", "vm", "container"), ("compute", "/servers", "servers"))
+SNAPSHOT = Noun("snapshot", collection=("block-storage", "/snapshots", "snapshots"), has_details=True)
+IMAGE = Noun("image", "Manage images", collection=("image", "/images", "images"))
+VOLUME = Noun(
+    "volume", "Manage volumes", ("storage", "disk"), ("block-storage", "/volumes", "volumes"), has_details=True
+)
+NETWORK = Noun("network", collection=("network", "/networks", "networks"))
+FLAVOR = Noun("flavor", collection=("compute", "/flavors", "flavors"))
+PROFILE = Noun("profile", "Store options for new servers", collection=("nova0", "/profiles", "profiles"))
+BACKUP = Noun("backup", collection=("block-storage", "/backups", "backups"), has_details=True)
+PROJECT = Noun("project", collection=("identity", "/projects", "projects"))  # It has no verbs, so NOUNS omits it.
 
 # The help shows them in this order.
 NOUNS = (
-    Noun("server", "Manage servers", ("instance", "vm", "container"), collection=("compute", "/servers", "servers")),
-    Noun("snapshot", collection=("block-storage", "/snapshots", "snapshots")),
-    Noun("image", "Manage images"),
-    Noun("volume", "Manage volumes", ("storage", "disk"), collection=("block-storage", "/volumes", "volumes")),
-    Noun("network", collection=("network", "/networks", "networks")),
+    SERVER,
+    SNAPSHOT,
+    IMAGE,
+    VOLUME,
+    NETWORK,
     Noun(
         "balancer",
         "Manage load balancers",
@@ -28,10 +72,10 @@ NOUNS = (
         collection=("load-balancer", "/loadbalancers", "loadbalancers"),
     ),
     Noun("dns", "Manage DNS zones and records", ("zone", "recordset", "record")),
-    Noun("flavor", collection=("compute", "/flavors", "flavors")),
-    Noun("profile", "Store options for new servers", collection=("nova0", "/profiles", "profiles")),
+    FLAVOR,
+    PROFILE,
     Noun("share", "Share host directories and devices with servers"),
-    Noun("backup", collection=("block-storage", "/backups", "backups")),
+    BACKUP,
     Noun("backup-plan"),
     Noun("vpn"),
     Noun("cert"),

@@ -8,11 +8,11 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
+from nova0.cli import nouns
 from nova0.cli.cloud import workflows
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure, NoCloud
 from nova0.cli.output import Progress
-from nova0.cli.servers import servers
 
 Plan = dict[str, Any]
 CLOUD_PLANS = "/cloud-backup-plans"
@@ -43,7 +43,7 @@ def find(args: argparse.Namespace) -> tuple[Cloud, Plan]:
     if args.plan is None and len(listed) != 1:
         raise Failure("name a plan: `nova0 backup-plan list` shows their IDs", code=2)
     names = [{"id": one["id"], "name": one["id"][:8], "plan": one} for one in listed]
-    plan = servers.chosen(names, args.plan or listed[0]["id"], "backup plan")["plan"]
+    plan = nouns.chosen(names, args.plan or listed[0]["id"], "backup plan")["plan"]
     return admin if admin and is_for_cloud(plan) else cloud, plan
 
 

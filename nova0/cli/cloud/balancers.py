@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from nova0.cli import credential_files
+from nova0.cli import credential_files, nouns
 from nova0.cli.cloud import key_manager
 from nova0.cli.cloud.balancer_options import HTTPS
 from nova0.cli.cloud.cloud import Cloud
@@ -32,7 +32,7 @@ def find(cloud: Cloud, name: str) -> Overview:
     """Return the project's load balancer with this name or ID. An administrator can give the ID of any other."""
     found = listed(cloud, all_projects="true") if cloud.is_admin else listed(cloud)
     candidates = [one for one in found if one["project_id"] == cloud.project_id or one["id"] == name]
-    return servers.chosen(candidates, name, "load balancer")
+    return nouns.chosen(candidates, name, "load balancer")
 
 
 def read(cloud: Cloud, balancer_id: str) -> Overview:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import base64
 from typing import Any
 
+from nova0.cli import nouns
 from nova0.cli.cloud.cloud import Cloud
-from nova0.cli.servers import servers
 
 SERVICE = "key-manager"
 Secret = dict[str, Any]
@@ -24,7 +24,7 @@ def listed(cloud: Cloud, **query: str) -> list[Secret]:
 def find(cloud: Cloud, name: str) -> Secret:
     """Return the project's secret with this name, ID or URL. A secret without a name is named by its ID."""
     secrets = [one | {"name": one["name"] or one["id"]} for one in listed(cloud)]
-    return next((one for one in secrets if one["secret_ref"] == name), None) or servers.chosen(secrets, name, "secret")
+    return next((one for one in secrets if one["secret_ref"] == name), None) or nouns.chosen(secrets, name, "secret")
 
 
 def store(cloud: Cloud, name: str, data: bytes, expiration: str | None = None) -> Secret:

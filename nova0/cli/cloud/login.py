@@ -12,14 +12,13 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
-from nova0.cli import credential_files
+from nova0.cli import credential_files, nouns
 from nova0.cli.cloud import client_entry, clouds
 from nova0.cli.cloud.cloud import LOGIN_KEY, Cloud, NotFound, asked_password
 from nova0.cli.cloud.http_client import Answer
 from nova0.cli.failure import Failure, NoClient
 from nova0.cli.machine.person import caller
 from nova0.cli.output import say
-from nova0.cli.servers.servers import chosen
 
 SLOW_DOWN_S = 5
 MAX_FAILED_POLLS = 5
@@ -140,7 +139,7 @@ def _choose(items: list[dict[str, Any]], name: str | None, kind: str) -> dict[st
     if not name and len(items) == 1:
         return items[0]
     names = ", ".join(sorted(one["name"] for one in items))
-    return chosen(items, name or _ask(f"{kind.capitalize()} ({names})", f"--{kind} with one of {names}"), kind)
+    return nouns.chosen(items, name or _ask(f"{kind.capitalize()} ({names})", f"--{kind} with one of {names}"), kind)
 
 
 def _ask(question: str, option: str) -> str:

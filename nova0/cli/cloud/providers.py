@@ -6,9 +6,9 @@ import argparse
 from typing import Any
 from urllib.parse import quote
 
+from nova0.cli import nouns
 from nova0.cli.classes import members
 from nova0.cli.cloud.cloud import Cloud
-from nova0.cli.servers.servers import chosen
 
 PROVIDERS, RULES = "/NOVA0-SSO/providers", "/NOVA0-SSO/rules"
 CHECK_TIMEOUT_S = 600  # A check can wait for another one.
@@ -29,4 +29,4 @@ def status(provider: dict[str, Any]) -> str:
 
 
 def project_id(admin: Cloud, name: str) -> str:
-    return str(chosen(admin.get("identity", "/projects")["projects"], name, "project")["id"])
+    return str(nouns.PROJECT.find(admin, name)["id"])

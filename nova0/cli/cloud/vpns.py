@@ -12,9 +12,9 @@ from typing import Any
 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
+from nova0.cli import nouns
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
-from nova0.cli.servers.servers import chosen
 from nova0.objects.fields import holds_control
 from nova0.system import atomic_file
 
@@ -31,12 +31,12 @@ class Project:
         if name not in (None, self.id, cloud.project_name):
             if not cloud.is_admin:
                 raise Failure(f"{name} is not your project: to act as an administrator, set OS_CLOUD=nova0-admin")
-            self.id = chosen(list(cloud.pages("identity", "/projects", "projects")), str(name), "project")["id"]
+            self.id = nouns.PROJECT.find(cloud, str(name))["id"]
         self._network_id = None
         if network is not None:
             every = list(cloud.pages("network", "/networks", "networks"))
             own = [one for one in every if one["project_id"] == self.id and one["name"] == network]
-            self._network_id = chosen(own or every, network, "network")["id"]
+            self._network_id = nouns.chosen(own or every, network, "network")["id"]
 
     def servers(self) -> list[Vpn]:
         found = self._cloud.get("nova0", "/vpns", project_id=self.id)["vpns"]
@@ -87,7 +87,7 @@ class Project:
     def revoke(self, name: str) -> dict[str, Any]:
         """Returns when its host has done so."""
         vpn = self._existing()
-        client = chosen(vpn["clients"], name, "client")
+        client = nouns.chosen(vpn["clients"], name, "client")
         self._cloud.delete("nova0", f"/vpns/{vpn['id']}/clients/{client['id']}")
         self._applied(vpn, f"{name} is revoked, but can connect until that host receives the change")
         return client

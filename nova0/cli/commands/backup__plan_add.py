@@ -20,7 +20,7 @@ Example:
 
 import argparse
 
-from nova0.cli import number
+from nova0.cli import nouns, number
 from nova0.cli.backups import plan_options
 
 JSON = True
@@ -54,7 +54,6 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.failure import Failure
     from nova0.cli.output import say, show_json
     from nova0.cli.servers import servers
-    from nova0.cli.volumes import volumes
 
     if args.all:
         from nova0.cli.backups import cloud_plans
@@ -62,7 +61,7 @@ def run(args: argparse.Namespace) -> int:
         return cloud_plans.add(args)
     schedule, cloud = plan_options.project_schedule(args), Cloud.of(args)
     if args.volume is not None:
-        which = {"volume_id": volumes.find(cloud, args.volume)["id"]}
+        which = {"volume_id": nouns.VOLUME.find(cloud, args.volume)["id"]}
     else:
         which = {"tag": args.tag} if args.server is None else {"server_id": servers.find(cloud, args.server)["id"]}
     which["makes"] = "backup" if args.backups else "snapshot"

@@ -11,6 +11,7 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -51,7 +52,7 @@ def run(args: argparse.Namespace) -> int:
             show_table(["ID", "NAME", "CREATED", "STATUS", "VOLUMES", "STORED IN"], rows)
         return 0
     if args.backup:
-        backup = servers.chosen(backups, args.backup, "backup")
+        backup = nouns.chosen(backups, args.backup, "backup")
     elif available := [one for one in backups if one["status"] == "available"]:
         backup = available[0]
     else:

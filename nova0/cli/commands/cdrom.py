@@ -12,6 +12,7 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -37,7 +38,7 @@ def run(args: argparse.Namespace) -> int:
     path = f"/servers/{server['id']}/cdrom"
     wanted: dict[str, Any] = {"image_id": None} if args.eject else {}
     if args.insert:
-        wanted["image_id"] = servers.named_thing(cloud, "image", "/images", "images", args.insert, "image")["id"]
+        wanted["image_id"] = nouns.IMAGE.find(cloud, args.insert)["id"]
     if args.boot:
         wanted["boot_order"] = ["cdrom", "hd"] if args.boot == "cdrom" else ["hd", "cdrom"]
     if wanted:

@@ -15,6 +15,8 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
+
 JSON = True
 
 
@@ -35,7 +37,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli import asking
     from nova0.cli.failure import Failure
     from nova0.cli.operations import following, moving
-    from nova0.cli.servers import host_dependencies, servers
+    from nova0.cli.servers import host_dependencies
 
     cloud = moving.administrator(args)
     service = moving.service_of(cloud, args.host)
@@ -47,7 +49,7 @@ def run(args: argparse.Namespace) -> int:
             f"{args.host}`"
         )
     there = moving.servers_on(cloud, args.host)
-    chosen = [servers.chosen(there, name, "server") for name in dict.fromkeys(args.names)] or there
+    chosen = [nouns.chosen(there, name, "server") for name in dict.fromkeys(args.names)] or there
     kept = cloud.get("nova0", f"/hosts/{quote(args.host, safe='')}/shared-disks")["shared_disks"]
     if names := ", ".join(server["name"] for server in chosen if server["id"] not in kept):
         lost = f"The disks of {names} will be rebuilt from their images, losing all data."

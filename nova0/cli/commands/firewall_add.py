@@ -8,7 +8,7 @@ Example:
 
 import argparse
 
-from nova0.cli import number
+from nova0.cli import nouns, number
 from nova0.cli.output import Result
 
 JSON = True
@@ -58,11 +58,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import firewall
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.servers import servers
 
     cloud, rule = Cloud.of(args), args.traffic | {"remote_ip_prefix": args.source}
     if args.group:
-        rule["security_group_id"] = servers.chosen(firewall.groups(cloud), args.name, "security group")["id"]
+        rule["security_group_id"] = nouns.chosen(firewall.groups(cloud), args.name, "security group")["id"]
         rule |= {"direction": "ingress", "ethertype": "IPv6" if ":" in args.source else "IPv4"}
         answer = cloud.post("network", "/security-group-rules", {"security_group_rule": rule})
     else:

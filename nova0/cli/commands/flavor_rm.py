@@ -7,6 +7,7 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
 from nova0.cli.output import Result
 
 JSON = True
@@ -20,9 +21,9 @@ def run(args: argparse.Namespace) -> Result:
     from urllib.parse import quote
 
     from nova0.cli.operations import moving
-    from nova0.cli.servers import servers, sizes
+    from nova0.cli.servers import sizes
 
     cloud = moving.administrator(args)
-    flavor = servers.chosen(sizes.listed(cloud), args.name, "flavor")
+    flavor = nouns.chosen(sizes.listed(cloud), args.name, "flavor")
     cloud.delete("compute", f"/flavors/{quote(flavor['id'], safe='')}")
     return Result(flavor, f"deleted the flavor {flavor['name']}")

@@ -6,6 +6,7 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
 from nova0.cli.output import Fields, Result
 
 JSON = True
@@ -19,10 +20,10 @@ def run(args: argparse.Namespace) -> Result:
     from urllib.parse import quote
 
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.servers import servers, sizes
+    from nova0.cli.servers import sizes
 
     cloud = Cloud.of(args)
-    flavor = servers.chosen(sizes.listed(cloud), args.name, "flavor")
+    flavor = nouns.chosen(sizes.listed(cloud), args.name, "flavor")
     flavor |= cloud.get("compute", f"/flavors/{quote(flavor['id'], safe='')}/os-extra_specs")
     fields = {"name": flavor["name"], "id": flavor["id"], "size": sizes.described(flavor)}
     fields["access"] = "public" if flavor["public"] else "private"

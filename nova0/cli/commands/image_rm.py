@@ -9,6 +9,8 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
+
 JSON = True
 
 
@@ -26,7 +28,7 @@ def run(args: argparse.Namespace) -> int:
     settings.load(args)
     cloud = Cloud.named()
     try:
-        found = [servers.named_thing(cloud, "image", "/images", "images", name, "image") for name in args.name]
+        found = [nouns.IMAGE.find(cloud, name) for name in args.name]
     except Failure as failure:
         raise Failure(f"{failure.message}; nothing was deleted") from failure
     for image in {image["id"]: image for image in found}.values():

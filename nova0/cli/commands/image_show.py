@@ -6,6 +6,7 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
 from nova0.cli.output import Fields, Result
 
 JSON = True
@@ -17,8 +18,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.servers import servers
 
-    image = servers.named_thing(Cloud.of(args), "image", "/images", "images", args.name, "image")
+    image = nouns.IMAGE.find(Cloud.of(args), args.name)
     fields = {key: image[key] for key in ("name", "id", "status", *sorted(image.keys() - {"self", "file", "schema"}))}
     return Result(image, Fields((fields | {"tags": ", ".join(image["tags"])}).items()))

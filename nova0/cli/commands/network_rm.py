@@ -7,6 +7,7 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
 from nova0.cli.output import Result, counted
 
 JSON = True
@@ -20,10 +21,9 @@ def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import networks
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
-    from nova0.cli.servers import servers
 
     cloud = Cloud.of(args)
-    network = servers.chosen(networks.listed(cloud), args.name, "network")
+    network = nouns.chosen(networks.listed(cloud), args.name, "network")
     if network["type"] == "lan":
         raise Failure(f"{args.name} is the LAN: an administrator can remove it with `nova0 network lan --rm`")
     ports = list(cloud.pages("network", "/ports", "ports", network_id=network["id"]))

@@ -6,6 +6,7 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
 from nova0.cli.output import Fields, Result
 
 JSON = True
@@ -18,10 +19,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import networks
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.servers import servers
 
     cloud = Cloud.of(args)
-    network = servers.chosen(networks.listed(cloud), args.name, "network")
+    network = nouns.chosen(networks.listed(cloud), args.name, "network")
     devices = {port["device_id"] for port in cloud.pages("network", "/ports", "ports", network_id=network["id"])}
     network["servers"] = [one["name"] for one in cloud.pages("compute", "/servers", "servers") if one["id"] in devices]
     fields = [(key, network[key]) for key in ("name", "id", "type")]

@@ -6,6 +6,7 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
 from nova0.cli.output import Result
 
 JSON = True
@@ -17,9 +18,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.servers import profiles
 
     cloud = Cloud.of(args)
-    profile = profiles.find(cloud, args.name)
+    profile = nouns.PROFILE.find(cloud, args.name)
     cloud.delete("nova0", f"/profiles/{profile['id']}")
     return Result(profile, f"profile {profile['name']} is deleted")

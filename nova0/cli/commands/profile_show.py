@@ -6,6 +6,7 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
 from nova0.cli.output import Fields, Result
 
 JSON = True
@@ -19,6 +20,6 @@ def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.servers import profiles
 
-    profile = profiles.find(Cloud.of(args), args.name)
+    profile = nouns.PROFILE.find(Cloud.of(args), args.name)
     fields = [("name", profile["name"]), ("id", profile["id"]), ("options", profiles.described(profile))]
     return Result(profile, Fields(fields))

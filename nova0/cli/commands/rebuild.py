@@ -10,6 +10,7 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -35,7 +36,7 @@ def run(args: argparse.Namespace) -> int:
     if (args.image or "").startswith("docker://"):
         image = applications.image_for(cloud, args.image, None, Progress(quiet=True))
     elif args.image:
-        image = servers.named_thing(cloud, "image", "/images", "images", args.image, "image")
+        image = nouns.IMAGE.find(cloud, args.image)
     if args.image and (origin := image.get("instance_uuid")) not in (None, server["id"]):
         names = {one["id"]: one["name"] for one in cloud.pages("compute", "/servers", "servers")}
         owner = f"the server {names[origin]}" if origin in names else f"another server ({origin})"

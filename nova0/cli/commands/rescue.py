@@ -10,6 +10,7 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -27,9 +28,7 @@ def run(args: argparse.Namespace) -> int:
 
     cloud = Cloud.of(args)
     server = servers.find(cloud, args.server)
-    image = (
-        servers.named_thing(cloud, "image", "/images", "images", args.image, "image") if args.image else server["image"]
-    )
+    image = nouns.IMAGE.find(cloud, args.image) if args.image else server["image"]
     following.run(cloud, args, server, "rescue", {"rescue_image_ref": image["id"]})
     name = servers.typed(server["name"])
     way_in = "vnc" if image.get("disk_format") == "iso" else "ssh"

@@ -11,6 +11,7 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
 from nova0.cli.servers import server_names, sizes
 
 JSON = True
@@ -55,7 +56,7 @@ def run(args: argparse.Namespace) -> int:
             raise Failure(f"{server['name']} already has {sizes.described(current)}")
         flavor = sizes.flavor_of(cloud, current, given)
     elif args.flavor:
-        flavor = servers.named_thing(cloud, "compute", "/flavors", "flavors", args.flavor, "flavor")
+        flavor = nouns.FLAVOR.find(cloud, args.flavor)
     if resizes:
         following.run(cloud, args, server, "resize", {"flavorRef": flavor["id"]})
     if args.confirm:

@@ -20,6 +20,8 @@ Example:
 import argparse
 from typing import Any
 
+from nova0.cli import nouns
+
 JSON = True
 
 
@@ -39,7 +41,6 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
     from nova0.cli.output import show_json, show_table
-    from nova0.cli.servers import servers
 
     if bool(args.server) == bool(args.flavor):
         raise Failure("specify a server, or --flavor for a hypothetical one")
@@ -57,10 +58,10 @@ def run(args: argparse.Namespace) -> int:
         found = admin.get("compute", "/servers/detail", all_tenants="true", name=f"^{args.server}$")["servers"]
         body["server"] = found[0]["id"] if len(found) == 1 else args.server
     else:
-        flavor = servers.named_thing(admin, "compute", "/flavors", "flavors", args.flavor, "flavor")
+        flavor = nouns.FLAVOR.find(admin, args.flavor)
         body["flavor"] = flavor["id"]
         if args.image:
-            body["image"] = servers.named_thing(admin, "image", "/images", "images", args.image, "image")["id"]
+            body["image"] = nouns.IMAGE.find(admin, args.image)["id"]
     for name, value in (("availability_zone", args.zone), ("host", args.host)):
         if value:
             body[name] = value

@@ -17,6 +17,7 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
 from nova0.cli.output import Result, say
 
 JSON = True
@@ -36,7 +37,6 @@ def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import workflows
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
-    from nova0.cli.servers import servers
     from nova0.objects.share import NESTING
 
     if args.source is None and args.name != NESTING:
@@ -45,7 +45,7 @@ def run(args: argparse.Namespace) -> Result:
     if not cloud.is_admin:
         raise Failure("only an administrator can share a directory or a device")
     wanted = args.project or Cloud.of(args).project_id
-    project = servers.chosen(cloud.get("identity", "/projects")["projects"], wanted, "project")
+    project = nouns.PROJECT.find(cloud, wanted)
     hosts = sorted(one["host"] for one in cloud.get("compute", "/os-services", binary="nova-compute")["services"])
     body = {"name": args.name, "source": NESTING if args.source is None else args.source, "read_only": args.read_only}
     if args.host or body["source"] != NESTING:

@@ -7,6 +7,7 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
 from nova0.cli.output import Result
 
 JSON = True
@@ -18,9 +19,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import workflows
-    from nova0.cli.servers import servers
 
     cloud = workflows.connect(args)
-    share = servers.chosen(cloud.get("nova0", "/shares")["shares"], args.name, "share")
+    share = nouns.chosen(cloud.get("nova0", "/shares")["shares"], args.name, "share")
     cloud.delete("nova0", f"/shares/{share['id']}")
     return Result({"removed": [share["id"]]}, f"{share['name']} is no longer shared")

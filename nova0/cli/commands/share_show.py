@@ -6,6 +6,7 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
 from nova0.cli.output import Fields, Result
 
 JSON = True
@@ -17,9 +18,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import workflows
-    from nova0.cli.servers import servers
 
-    share = servers.chosen(workflows.connect(args).get("nova0", "/shares")["shares"], args.name, "share")
+    share = nouns.chosen(workflows.connect(args).get("nova0", "/shares")["shares"], args.name, "share")
     fields = [(key, share[key]) for key in ("name", "id", "kind", "host", "source")]
     fields.append(("access", "read-only" if share["read_only"] else "read-write"))
     for one in share["attachments"]:

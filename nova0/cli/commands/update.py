@@ -20,7 +20,7 @@ Example:
 import argparse
 from typing import TYPE_CHECKING, Any
 
-from nova0.cli import number
+from nova0.cli import nouns, number
 from nova0.cli.output import Progress, Result, say, show_json
 
 if TYPE_CHECKING:
@@ -74,7 +74,7 @@ def run(args: argparse.Namespace) -> Result | int:
         finally:
             progress.end()
     else:
-        image = servers.named_thing(cloud, "image", "/images", "images", args.image, "image")
+        image = nouns.IMAGE.find(cloud, args.image)
         body, version = body | {"image_id": image["id"]}, f"{image['name']} ({oci.short_digest(image) or image['id']})"
     with servers.with_way_out(server):
         operation = workflows.start(cloud, "update-application", body)

@@ -11,6 +11,7 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -35,7 +36,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.objects.server_properties import for_mount
 
     cloud = Cloud.of(args)
-    volume, server = volumes.find(cloud, args.volume), servers.find(cloud, args.server)
+    volume, server = nouns.VOLUME.find(cloud, args.volume), servers.find(cloud, args.server)
     call = ("POST", "compute", f"/servers/{server['id']}/os-volume_attachments")
     wanted = {"volumeId": volume["id"], "delete_on_termination": args.delete_with_server}
     is_container = vm_mode(servers.image_properties(cloud, server["id"])) == CONTAINER

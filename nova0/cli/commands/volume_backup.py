@@ -8,6 +8,8 @@ Example:
 import argparse
 import time
 
+from nova0.cli import nouns
+
 JSON = True
 
 
@@ -28,11 +30,11 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.volumes import volumes
 
     cloud = Cloud.of(args)
-    volume = volumes.find(cloud, args.volume)
+    volume = nouns.VOLUME.find(cloud, args.volume)
     name = args.name or f"{volumes.name_of(volume)[:200]}-{time.strftime('%Y%m%d-%H%M%S')}"
     wanted = {"volume_id": volume["id"], "name": name, "force": True, "incremental": args.incremental}
     if args.snapshot:
-        wanted["snapshot_id"] = volumes.find(cloud, args.snapshot, "snapshot", volume_id=volume["id"])["id"]
+        wanted["snapshot_id"] = nouns.SNAPSHOT.find(cloud, args.snapshot, volume_id=volume["id"])["id"]
     made = volumes.follow(cloud, args, ("POST", "/backups"), {"backup": wanted}, kind="backup")
     return volumes.tell(
         args,

@@ -9,6 +9,7 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
 from nova0.cli.output import Result, age, show_table
 
 JSON = True
@@ -25,15 +26,15 @@ def run(args: argparse.Namespace) -> Result | int:
     from nova0.cli.asking import confirm
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.servers import host_view
-    from nova0.cli.volumes.volumes import SERVICE, find, name_of, tell
+    from nova0.cli.volumes.volumes import SERVICE, name_of, tell
 
     cloud = Cloud.of(args)
     if args.rm:
-        id = find(cloud, args.rm, "backup")["id"]
+        id = nouns.BACKUP.find(cloud, args.rm)["id"]
         confirm(f"Delete the backup {args.rm}?", args.yes)
         cloud.delete(SERVICE, f"/backups/{id}")
         return tell(args, {"id": id, "status": "deleted"}, f"backup {args.rm} is deleted")
-    only = {"volume_id": find(cloud, args.volume)["id"]} if args.volume else {}
+    only = {"volume_id": nouns.VOLUME.find(cloud, args.volume)["id"]} if args.volume else {}
     found = list(cloud.pages(SERVICE, "/backups/detail", "backups", **only))
 
     def print_text() -> None:

@@ -7,6 +7,8 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
+
 JSON = True
 
 
@@ -42,11 +44,11 @@ def run(args: argparse.Namespace) -> int:
     volumes.refuse_taken(cloud, args.name)
     wanted = {"name": args.name, "size": args.size, "volume_type": args.type}
     if args.image:
-        wanted["imageRef"] = servers.named_thing(cloud, "image", "/images", "images", args.image, "image")["id"]
+        wanted["imageRef"] = nouns.IMAGE.find(cloud, args.image)["id"]
     elif args.snapshot:
-        wanted["snapshot_id"] = volumes.find(cloud, args.snapshot, "snapshot")["id"]
+        wanted["snapshot_id"] = nouns.SNAPSHOT.find(cloud, args.snapshot)["id"]
     elif args.volume:
-        wanted["source_volid"] = volumes.find(cloud, args.volume)["id"]
+        wanted["source_volid"] = nouns.VOLUME.find(cloud, args.volume)["id"]
     body = {"volume": wanted}
     if args.server:
         server = details.collect(cloud, servers.find(cloud, args.server)["id"])

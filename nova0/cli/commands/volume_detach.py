@@ -9,6 +9,8 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
+
 JSON = True
 
 
@@ -31,7 +33,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.volumes import volumes
 
     cloud = Cloud.of(args)
-    volume = volumes.find(cloud, args.volume)
+    volume = nouns.VOLUME.find(cloud, args.volume)
     name, ids = volumes.name_of(volume), [one["server_id"] for one in volume["attachments"] if one["server_id"]]
     if not args.server and len(ids) != 1:
         raise Failure(

@@ -7,6 +7,8 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
+
 JSON = True
 
 
@@ -20,6 +22,6 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.volumes import volumes
 
     cloud = Cloud.of(args)
-    id = volumes.find(cloud, args.volume)["id"]
+    id = nouns.VOLUME.find(cloud, args.volume)["id"]
     now = volumes.follow(cloud, args, ("POST", f"/volumes/{id}/action"), {"os-extend": {"new_size": args.size}}, id)
     return volumes.tell(args, now, f"{args.volume} is extended to {args.size} GiB")

@@ -11,6 +11,7 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
 from nova0.cli.output import Result, age, show_table
 
 JSON = True
@@ -25,7 +26,7 @@ def run(args: argparse.Namespace, volume: str | None = None) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.servers import host_view
-    from nova0.cli.volumes.volumes import SERVICE, find, name_of
+    from nova0.cli.volumes.volumes import SERVICE, name_of
 
     cloud, key = Cloud.of(args), "snapshots" if args.snapshots else "volumes"
     viewer = host_view.with_host_names(cloud) if args.all or not args.json else cloud
@@ -33,7 +34,7 @@ def run(args: argparse.Namespace, volume: str | None = None) -> Result:
         raise Failure("--all requires the admin role: set OS_CLOUD=nova0-admin on the controller")
     scope = {"all_tenants": "true"} if args.all or viewer is not cloud else {}
     scope |= {"project_id": cloud.project_id} if scope and not args.all else {}
-    only = {"volume_id": find(viewer, volume, **scope)["id"]} if volume else {}
+    only = {"volume_id": nouns.VOLUME.find(viewer, volume, **scope)["id"]} if volume else {}
     found = list(viewer.pages(SERVICE, f"/{key}/detail", key, sort="name:asc", **scope, **only))
 
     def print_text() -> None:

@@ -9,6 +9,8 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
+
 JSON = True
 
 
@@ -29,10 +31,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.volumes import volumes
 
     cloud = moving.administrator(args)
-    if args.project:
-        project_id = servers.chosen(cloud.get("identity", "/projects")["projects"], args.project, "project")["id"]
-    else:
-        project_id = Cloud.of(args).project_id
+    project_id = nouns.PROJECT.find(cloud, args.project)["id"] if args.project else Cloud.of(args).project_id
     volumes.refuse_taken(cloud, args.name, all_tenants="true", project_id=project_id)
     wanted = {"name": args.name, "host": args.pool, "ref": {"source-name": args.lun}, "volume_type": args.type}
     wanted |= {"bootable": args.bootable, "nova0:project_id": project_id}

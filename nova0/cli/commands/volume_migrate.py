@@ -9,6 +9,8 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
+
 JSON = True
 
 
@@ -25,6 +27,6 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.volumes import migrating, volumes
 
     cloud = moving.administrator(args)
-    now = migrating.migrate(cloud, args, volumes.find(cloud, args.volume, all_tenants="true"), args.to)
+    now = migrating.migrate(cloud, args, nouns.VOLUME.find(cloud, args.volume, all_tenants="true"), args.to)
     host_dependencies.warn(cloud, about=[now["id"]])
     return volumes.tell(args, now, f"{args.volume} is in {migrating.pool_of(now)}")

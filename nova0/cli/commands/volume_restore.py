@@ -8,6 +8,8 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
+
 JSON = True
 
 
@@ -29,10 +31,10 @@ def run(args: argparse.Namespace) -> int:
     if args.over and args.type:
         raise Failure("--type applies only to a new volume and cannot be combined with --over", code=2)
     cloud = Cloud.of(args)
-    backup = volumes.find(cloud, args.backup, "backup")
+    backup = nouns.BACKUP.find(cloud, args.backup)
     name = args.over or args.name or volumes.name_of(backup)
     if args.over:
-        id = volumes.find(cloud, args.over)["id"]
+        id = nouns.VOLUME.find(cloud, args.over)["id"]
         confirm(f"Overwrite all data on {args.over}?", args.yes)
         now = volumes.follow(
             cloud, args, ("POST", f"/backups/{backup['id']}/restore"), {"restore": {"volume_id": id}}, id

@@ -8,6 +8,8 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
+
 JSON = True
 
 
@@ -23,7 +25,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.volumes import volumes
 
     cloud = Cloud.of(args)
-    volume = volumes.find(cloud, args.volume)
+    volume = nouns.VOLUME.find(cloud, args.volume)
     id = volume["id"]
     newest = cloud.get(volumes.SERVICE, "/snapshots", volume_id=id, limit=1)["snapshots"]
     if not newest:

@@ -11,6 +11,7 @@ Example:
 import argparse
 from functools import partial
 
+from nova0.cli import nouns
 from nova0.cli.output import Result
 
 JSON = True
@@ -30,7 +31,7 @@ def run(args: argparse.Namespace) -> Result:
     cloud = Cloud.of(args)
     return delete_named(
         args,
-        partial(volumes.find, cloud),
+        partial(nouns.VOLUME.find, cloud),
         lambda id: volumes.follow(cloud, args, ("DELETE", f"/volumes/{id}?cascade={args.cascade}"), None, id),
         "Permanently delete {names} and all snapshots?" if args.cascade else "Permanently delete {names}?",
     )

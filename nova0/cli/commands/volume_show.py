@@ -8,6 +8,7 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
 from nova0.cli.output import Result, show_fields
 
 JSON = True
@@ -23,7 +24,7 @@ def run(args: argparse.Namespace) -> Result:
     from nova0.cli.volumes import migrating, volumes
 
     cloud = Cloud.of(args)
-    id = volumes.find(cloud, args.name)["id"]
+    id = nouns.VOLUME.find(cloud, args.name)["id"]
     volume = host_view.with_host_names(cloud).get(volumes.SERVICE, f"/volumes/{id}")["volume"]
 
     def print_text() -> None:

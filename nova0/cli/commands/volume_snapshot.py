@@ -8,6 +8,8 @@ Example:
 import argparse
 import time
 
+from nova0.cli import nouns
+
 JSON = True
 
 
@@ -23,7 +25,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.volumes import volumes
 
     cloud = Cloud.of(args)
-    volume = volumes.find(cloud, args.volume)
+    volume = nouns.VOLUME.find(cloud, args.volume)
     name = args.name or f"{volumes.name_of(volume)[:200]}-{time.strftime('%Y%m%d-%H%M%S')}"
     body = {"snapshot": {"volume_id": volume["id"], "name": name}}
     made = volumes.follow(cloud, args, ("POST", "/snapshots"), body, kind="snapshot")

@@ -9,6 +9,8 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
+
 JSON = True
 
 
@@ -21,7 +23,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.volumes import volumes
 
     cloud = moving.administrator(args)
-    id = volumes.find(cloud, args.volume, all_tenants="true")["id"]
+    id = nouns.VOLUME.find(cloud, args.volume, all_tenants="true")["id"]
     answer = cloud.ask("POST", volumes.SERVICE, f"/volumes/{id}/action", json={"os-unmanage": None})
     quiet = argparse.Namespace(json=True)  # The status "deleting" would suggest that the data is deleted.
     volumes.outcome(cloud, quiet, answer, id, all_tenants="true")

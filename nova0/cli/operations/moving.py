@@ -8,12 +8,11 @@ from collections.abc import Callable, Iterator
 from dataclasses import asdict
 from typing import Any
 
-from nova0.cli import near, terminal
+from nova0.cli import near, nouns, terminal
 from nova0.cli.cloud.cloud import Cloud, NotFound
 from nova0.cli.failure import Failure
 from nova0.cli.operations import following
 from nova0.cli.output import show_json
-from nova0.cli.servers import servers
 from nova0.cli.servers.acting import Outcome, Server
 
 HOST = "OS-EXT-SRV-ATTR:host"
@@ -43,8 +42,7 @@ def servers_on(cloud: Cloud, host: str, **query: str) -> list[Server]:
 
 def find(cloud: Cloud, name: str) -> Server:
     """In any project. Raises Failure."""
-    listed = list(cloud.pages("compute", "/servers", "servers", all_tenants="true"))
-    return shown(cloud, servers.chosen(listed, name, "server")["id"])
+    return shown(cloud, nouns.SERVER.find(cloud, name, all_tenants="true")["id"])
 
 
 def shown(cloud: Cloud, server_id: str) -> Server:

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from nova0.cli import near
+from nova0.cli import near, nouns
 from nova0.cli.cloud import cells, seed
 from nova0.cli.cloud import networks as lans
 from nova0.cli.cloud.cloud import Cloud
@@ -168,7 +168,7 @@ def _refuse(args: argparse.Namespace, options: Sequence[str], what: str) -> None
 def _add_volume(cloud: Cloud, body: dict[str, Any], text: str, *, takes_path: bool) -> None:
     """Add VOLUME[:PATH[:nocopy]] to the request for a server."""
     name, has_path, path = text.partition(":/")
-    id = servers.named_thing(cloud, "block-storage", "/volumes", "volumes", name, "volume")["id"]
+    id = nouns.VOLUME.find(cloud, name)["id"]
     mapping = {"source_type": "volume", "destination_type": "volume", "boot_index": -1, "uuid": id}
     if has_path:
         if not takes_path:
@@ -261,7 +261,7 @@ def _copy_key(owner: Cloud, admin: Cloud, name: str) -> str:
 def choose_image(images: list[dict[str, Any]], wanted: str | None) -> dict[str, Any]:
     """The image named, or the only one that boots."""
     if wanted:
-        image = servers.chosen(_disks(images), wanted, "image")
+        image = nouns.chosen(_disks(images), wanted, "image")
         if image["status"] != "active":
             raise Failure(f"image {wanted} is {image['status']}: upload its data first")
         return image
@@ -328,7 +328,7 @@ def choose_networks(cloud: Cloud, wanted: str | None) -> Any:
     if wanted == "none":
         return "none"
     if wanted:
-        return [{"uuid": servers.named_thing(cloud, "network", "/networks", "networks", wanted, "network")["id"]}]
+        return [{"uuid": nouns.NETWORK.find(cloud, wanted)["id"]}]
     networks = [one for one in cloud.pages("network", "/networks", "networks") if not one.get("router:external")]
     for network in networks:
         if network["name"] == seed.NETWORK and network.get("project_id") in (cloud.project_id, None):

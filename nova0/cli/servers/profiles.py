@@ -13,19 +13,15 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from nova0.cli import nouns
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
-from nova0.cli.servers import servers, sizes, user_data
+from nova0.cli.servers import sizes, user_data
 from nova0.system import redaction
 
 Configure = Callable[[argparse.ArgumentParser], None]
 # An explicit option on one side also overrides the profile's options on the other side.
 _ALTERNATIVES = (({"flavor"}, {"cpus", "memory", "disk"}), ({"container"}, {"instant"}), ({"cell"}, {"host", "lan"}))
-
-
-def find(cloud: Cloud, name: str) -> dict[str, Any]:
-    """Return the project's profile with this name or ID. Raise Failure if there is none."""
-    return servers.named_thing(cloud, "nova0", "/profiles", "profiles", name, "profile")
 
 
 def described(profile: dict[str, Any]) -> str:
@@ -58,10 +54,10 @@ def collect(args: argparse.Namespace, configure: Configure) -> dict[str, Any]:
 def apply(cloud: Cloud, args: argparse.Namespace, configure: Configure) -> None:
     """Complete `args` from `args.profile`. The explicit values of a repeatable option follow those of the profile."""
     parser = _parser(configure)
-    stored = _parse(parser, args.profile, find(cloud, args.profile)["options"])
+    stored = _parse(parser, args.profile, nouns.PROFILE.find(cloud, args.profile)["options"])
     explicit = {one.dest for one in parser._actions if _is_set(getattr(args, one.dest))}
     if "flavor" in stored and sizes.requested(args):
-        flavor = servers.chosen(sizes.listed(cloud), stored["flavor"], "flavor")
+        flavor = nouns.chosen(sizes.listed(cloud), stored["flavor"], "flavor")
         stored |= {"cpus": flavor["vcpus"], "memory": flavor["ram"], "disk": flavor["disk"]}
     overridden = {"lan"} if args.network == "none" else set()
     for left, right in _ALTERNATIVES:

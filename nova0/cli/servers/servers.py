@@ -75,26 +75,6 @@ def addresses(server: dict[str, Any]) -> list[str]:
     return [entry["addr"] for entries in (server.get("addresses") or {}).values() for entry in entries]
 
 
-def named_thing(cloud: Cloud, service: str, path: str, key: str, name: str, kind: str) -> dict[str, Any]:
-    """The flavor, image or network called `name` (or with that id)."""
-    return chosen(list(cloud.pages(service, path, key)), name, kind)
-
-
-def chosen(items: list[dict[str, Any]], name: str, kind: str) -> dict[str, Any]:
-    """The one of these called `name` (or with that id)."""
-    same = [item for item in items if name in (item["id"], item["name"])]
-    if not same and kind == "image" and len(name) >= 12:
-        from nova0.objects.oci import DIGEST_PROPERTY
-
-        prefix = f"sha256:{name.removeprefix('sha256:')}"
-        same = [item for item in items if item.get(DIGEST_PROPERTY, "").startswith(prefix)]
-    if not same:
-        raise Failure(f"no {kind} {name!r}: {near.instead(name, [item['name'] for item in items])}")
-    if len(same) > 1:
-        raise Failure(f"{len(same)} {kind}s are named {name!r}: use the ID")
-    return same[0]
-
-
 def has_no_guest(server: dict[str, Any]) -> bool:
     """Its host said so: its guests were removed there without the controller, for example."""
     rests = server["status"] in ("ACTIVE", "PAUSED", "SHUTOFF") and not server.get("OS-EXT-STS:task_state")

@@ -1,4 +1,4 @@
-"""Finding a volume, and following what was asked of it to its end."""
+"""Sends requests about volumes, snapshots and backups, and waits until they have finished."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import argparse
 import time
 from typing import Any
 
+from nova0.cli import nouns
 from nova0.cli.cloud.cloud import Cloud, NotFound
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress, say, show_json
@@ -15,13 +16,9 @@ SERVICE = "block-storage"
 _AT_WORK = ("creating", "downloading", "extending", "reverting", "deleting", "restoring-backup")
 
 
-def find(cloud: Cloud, name: str, kind: str = "volume", **filters: str) -> dict[str, Any]:
-    """The volume, or snapshot, of that name or id."""
-    return servers.chosen(list(cloud.pages(SERVICE, f"/{kind}s/detail", f"{kind}s", **filters)), name, kind)
-
-
 def find_snapshot(cloud: Cloud, name: str, volume: str | None) -> dict[str, Any]:
-    return find(cloud, name, "snapshot", **{"volume_id": find(cloud, volume)["id"]} if volume else {})
+    filters = {"volume_id": nouns.VOLUME.find(cloud, volume)["id"]} if volume else {}
+    return nouns.SNAPSHOT.find(cloud, name, **filters)
 
 
 def refuse_taken(cloud: Cloud, name: str, **filters: str) -> None:
