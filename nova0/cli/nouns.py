@@ -1,4 +1,4 @@
-"""Declares the nouns of `nova0 NOUN VERB`. The help, the suggestions, the completion and the look-up use them.
+"""Declares the nouns of `nova0 NOUN VERB` and their APIs, for the help, the suggestions, completion and look-up.
 
 `nova0 --help` imports this module, so it must not import the API client.
 """
@@ -12,6 +12,25 @@ from nova0.cli.failure import Failure
 
 if TYPE_CHECKING:
     from nova0.cli.cloud.cloud import Cloud
+
+
+class Api(NamedTuple):
+    """The paths of a service that the catalog does not provide."""
+
+    version_path: str = ""  # The client appends this to the URL in the catalog.
+    cell_path: str = ""  # A cell serves the API at this path below /cells/NAME.
+
+
+# The keys are service types. A service needs no entry if its URL in the catalog is sufficient.
+APIS = {
+    "identity": Api("/v3"),
+    "image": Api("/v2"),
+    "network": Api("/v2.0", cell_path="/network"),
+    "block-storage": Api(cell_path="/volume/v3"),
+    "load-balancer": Api("/v2/lbaas", cell_path="/load-balancer"),
+    "dns": Api("/v2"),
+    "key-manager": Api("/v1"),
+}
 
 
 class Noun(NamedTuple):

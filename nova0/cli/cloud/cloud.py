@@ -21,18 +21,11 @@ from nova0.cli.cloud import hints
 from nova0.cli.cloud.http_client import READ_WITHIN_S, Answer, HttpClient
 from nova0.cli.failure import Failure, NoCloud
 from nova0.cli.machine import kept_token
+from nova0.cli.nouns import APIS
 
 COMPUTE_MICROVERSION = "2.37"
 VOLUME_MICROVERSION = "3.66"
 LOGIN_KEY = "nova0_login"  # An entry that `nova0 login` has written has the cloud's URL under this key.
-_VERSION_PATHS = {
-    "identity": "/v3",
-    "image": "/v2",
-    "network": "/v2.0",
-    "load-balancer": "/v2/lbaas",
-    "dns": "/v2",
-    "key-manager": "/v1",
-}
 UPLOADED_WITHIN_S = 600.0  # the last byte may wait for a slow disk, and for a look into the image
 
 
@@ -178,18 +171,14 @@ class Cloud:
             url = self._cell_endpoints.get(service) or self._endpoints[service]
         except KeyError:
             raise Failure(f"{self.name} offers no {service} service: see `{self.openstack} catalog list`") from None
-        version = _VERSION_PATHS.get(service, "")
+        version = APIS[service].version_path if service in APIS else ""
         return url if not version or url.endswith(version) else url + version
 
     def in_region(self, cell: str) -> Cloud:
-        """Return a session whose Network, Block Storage and Load Balancer requests go to a cell."""
+        """Return a session whose requests go to a cell, for each API that declares a `cell_path`."""
         root = self.endpoint("nova0").removesuffix("/nova0/v1") + "".join(f"/cells/{one}" for one in cell.split("/"))
         regional = copy.copy(self)
-        regional._cell_endpoints = {
-            "network": f"{root}/network",
-            "block-storage": f"{root}/volume/v3",
-            "load-balancer": f"{root}/load-balancer",
-        }
+        regional._cell_endpoints = {service: root + api.cell_path for service, api in APIS.items() if api.cell_path}
         return regional
 
     def catalog_url(self, service: str) -> str | None:
