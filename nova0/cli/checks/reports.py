@@ -19,6 +19,7 @@ MOST = 8  # troubles of one host that are shown
 def check(look: Look) -> list[Finding]:
     """Where no store is, or none that this user may read, of this machine alone."""
     from nova0.cli.store import access
+    from nova0.controller.volume.health import FAILED_POOL_REMEDY
     from nova0.mesh.trust.identity import joined_as
 
     try:
@@ -42,9 +43,7 @@ def check(look: Look) -> list[Finding]:
             if more := host_state.troubles[MOST:]:
                 found.append(Finding("guests", WARNING, f"{host}: {len(more)} more health issues", "see its log"))
             found += [
-                Finding(
-                    "volumes", WARNING, f"{host}: {pool.trouble}", "the pool accepts no volumes until this is fixed"
-                )
+                Finding("volumes", WARNING, f"{host}: {pool.trouble}", FAILED_POOL_REMEDY)
                 for pool in host_state.pools
                 if pool.trouble
             ]

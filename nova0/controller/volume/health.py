@@ -23,14 +23,16 @@ class _Pool(msgspec.Struct):
 
 
 KEY_COMMAND_INTERVAL_S = 300
+FAILED_POOL_REMEDY = "the pool accepts no volumes until this is fixed"
 
 
 def failed_pools(services: Services) -> list[Issue]:
     """Return one issue for each pool that its host cannot use."""
-    found, remedy = [], "the pool accepts no volumes until this is fixed"
+    found = []
     for host, pools in services.store.read(lambda: host_records.reported("pools")).items():
         with suppress(msgspec.MsgspecError):  # `nova0 doctor` names a host whose report cannot be read.
-            found += [Issue(host, one.trouble, remedy) for one in msgspec.convert(pools, list[_Pool]) if one.trouble]
+            troubles = [one.trouble for one in msgspec.convert(pools, list[_Pool]) if one.trouble]
+            found += [Issue(host, trouble, FAILED_POOL_REMEDY) for trouble in troubles]
     return found
 
 
