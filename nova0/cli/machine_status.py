@@ -7,20 +7,18 @@ from collections.abc import Callable
 from functools import wraps
 
 from nova0.cli.failure import Failure
+from nova0.cli.output import Result, reserved_for_json
 
-Run = Callable[[argparse.Namespace], int]
 
-
-def as_json(run: Run) -> Run:
-    """With --json, send a command's messages to standard error, and print the machine's state afterwards."""
+def as_json(run: Callable[[argparse.Namespace], int]) -> Callable[[argparse.Namespace], Result | int]:
+    """With --json, send a command's messages to standard error, and return the machine's state as its result."""
 
     @wraps(run)
-    def reporting(args: argparse.Namespace) -> int:
+    def reporting(args: argparse.Namespace) -> Result | int:
         if not args.json:
             return run(args)
         if not getattr(args, "daemon", True):
             raise Failure("--json requires --daemon", code=2)
-        from nova0.cli.output import reserved_for_json, show_json
 
         with reserved_for_json(args):
             status = run(args)
@@ -28,14 +26,12 @@ def as_json(run: Run) -> Run:
 
         path = settings.state_path(args)
         stored, facts = role.load(path), processes.facts(path, "controller") or {}
-        show_json(
-            {
-                "running": processes.holder(path, "up") is not None,
-                "roles": stored.runs if stored else [],
-                "api_url": facts.get("api_url"),
-                "state_path": path,
-            }
-        )
-        return status
+        state = {
+            "running": processes.holder(path, "up") is not None,
+            "roles": stored.runs if stored else [],
+            "api_url": facts.get("api_url"),
+            "state_path": path,
+        }
+        return Result(state, code=status)
 
     return reporting

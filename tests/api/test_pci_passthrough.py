@@ -55,7 +55,7 @@ def test_the_hosts_command_lists_the_devices(compute, servers, monkeypatch, caps
             return compute.cloud.admin.get(f"/{service}/v1{path}?measure={measure}").json()
 
     monkeypatch.setattr(moving, "administrator", lambda args: Client())
-    hosts.run(argparse.Namespace(pci=True, json=False))
+    hosts.run(argparse.Namespace(pci=True)).show(as_json=False)
     assert capsys.readouterr().out.splitlines()[1].split() == ["lab1", GPU.address, "10de:2204", "14", "gpu", "free"]
-    hosts.run(argparse.Namespace(pci=True, json=True))
+    hosts.run(argparse.Namespace(pci=True)).show(as_json=True)
     assert [(one["host"], one["alias"]) for one in json.loads(capsys.readouterr().out)] == [("lab1", "gpu")]

@@ -14,7 +14,7 @@ from nova0.cli.backups.destinations import Opener
 from nova0.cli.backups.plans import Plan
 from nova0.cli.failure import Failure
 from nova0.cli.machine import settings
-from nova0.cli.output import Result, say, show_json
+from nova0.cli.output import Result, say
 from nova0.objects.backup_plan import Settings
 
 
@@ -76,13 +76,14 @@ def _prepare(args: argparse.Namespace, client: Client, plan: Plan | None) -> tup
 
 def _report(args: argparse.Namespace, id: str, key: str) -> None:
     plan = next((one for one in plans.of_cloud(args)[1] if one["id"] == id), None)
-    if args.json:
-        show_json((plan or {"id": id}) | {"recovery_key": key or None})
-    elif plan is None:
-        say(f"plan {id[:8]} is saved; set OS_CLOUD=nova0-admin to see it")
+    if plan is None:
+        lines = [f"plan {id[:8]} is saved; set OS_CLOUD=nova0-admin to see it"]
     else:
         how = "encrypted" if plan["encrypted"] else "NOT encrypted, although it contains every key of the cloud"
-        say(f"plan {id[:8]}: the whole cloud goes to {plan['destination']} {plans.when(plan)}, {how}")
-        say(f"it keeps {plans.kept(plan)}, and omits {'; '.join(plan['omits'])}")
+        lines = [
+            f"plan {id[:8]}: the whole cloud goes to {plan['destination']} {plans.when(plan)}, {how}",
+            f"it keeps {plans.kept(plan)}, and omits {'; '.join(plan['omits'])}",
+        ]
+    Result((plan or {"id": id}) | {"recovery_key": key or None}, *lines).show(args.json)
     for warning in plan["warnings"] if plan else ():
         print(f"nova0: warning: {warning}", file=sys.stderr)

@@ -19,14 +19,14 @@ from nova0.cli.backups.restoring import DiskRestore
 from nova0.cli.cluster import controllers
 from nova0.cli.failure import Failure
 from nova0.cli.machine import mesh_door, settings
-from nova0.cli.output import Progress, counted, say, show_json, show_table
+from nova0.cli.output import Progress, Result, Rows, counted, say
 from nova0.cli.store import access
 from nova0.mesh.errors import MeshError
 from nova0.objects.backup import Item
 
 
-def backup(args: argparse.Namespace) -> int:
-    """Save, verify, prune and list, as far as requested and in this order. Return 1 if data is missing or damaged."""
+def backup(args: argparse.Namespace) -> Result:
+    """Save, verify, prune and list, as far as requested and in this order. Missing or damaged data is a failure."""
     opener, progress = Opener(args, args.file), Progress(args.json)
     result: dict[str, Any] = {"directory": (path := str(opener.destination))}
     lines: list[str] = []
@@ -48,15 +48,14 @@ def backup(args: argparse.Namespace) -> int:
         progress.end()
         for line in () if args.json else lines:
             say(line)
-    if args.list:
-        result["backups"] = [maintenance.summary(repository, name) for name in reversed(repository.names())]
-    if args.json:
-        show_json(result)
-    elif args.list:
-        columns = ("servers", "volumes", "failed")
-        rows = [[one["name"], one["made"], *(str(len(one[key])) for key in columns)] for one in result["backups"]]
-        show_table(["BACKUP", "CREATED", "SERVERS", "VOLUMES", "NOT SAVED"], rows, empty=f"{path} has no backups")
-    return 1 if result.get("failed") or result.get("damaged") else 0
+    code = 1 if result.get("failed") or result.get("damaged") else 0
+    if not args.list:
+        return Result(result, code=code)
+    result["backups"] = [maintenance.summary(repository, name) for name in reversed(repository.names())]
+    columns = ("servers", "volumes", "failed")
+    rows = [[one["name"], one["made"], *(str(len(one[key])) for key in columns)] for one in result["backups"]]
+    table = Rows(["BACKUP", "CREATED", "SERVERS", "VOLUMES", "NOT SAVED"], rows, empty=f"{path} has no backups")
+    return Result(result, table, code=code)
 
 
 def _save(args: argparse.Namespace, opener: Opener, progress: Progress, result: dict[str, Any]) -> Repository:
@@ -100,8 +99,8 @@ def show_recovery_key(key: str, stream: TextIO) -> None:
     )
 
 
-def restore_disks(args: argparse.Namespace) -> int:
-    """Restore one server, one volume, or all that are lost. Return 1 if any of them failed."""
+def restore_disks(args: argparse.Namespace) -> Result:
+    """Restore one server, one volume, or all that are lost. The exit code is 1 if any of them failed."""
     with connected(args) as opened:
         restore = DiskRestore(*opened)
         if args.disks:
@@ -113,14 +112,11 @@ def restore_disks(args: argparse.Namespace) -> int:
                 args.server or args.volume or "",
                 partial(asking.confirm, yes=args.yes) if args.replace else None,
             )
-    if args.json:
-        show_json({"restored": restore.results})
-    elif not restore.results:
-        say("nothing was restored, because the hosts have all servers and volumes")
-    for one in () if args.json else restore.results:
+    lines = [] if restore.results else ["nothing was restored, because the hosts have all servers and volumes"]
+    for one in restore.results:
         outcome = f"NOT RESTORED: {one['error']}" if one["error"] else f"restored from backup {one['backup']}"
-        say("; ".join([f"{one['kind']} {one['name'] or one['id']}: {outcome}", *one["notes"]]))
-    return 1 if any(one["error"] for one in restore.results) else 0
+        lines.append("; ".join([f"{one['kind']} {one['name'] or one['id']}: {outcome}", *one["notes"]]))
+    return Result({"restored": restore.results}, *lines, code=1 if any(one["error"] for one in restore.results) else 0)
 
 
 def current_items(args: argparse.Namespace, repository: Repository) -> list[Item]:

@@ -7,12 +7,12 @@ import argparse
 from nova0.cli.backups.boot_test import TIMEOUT_S, boot_test
 from nova0.cli.backups.commands import connected
 from nova0.cli.backups.restoring import DiskRestore, select
-from nova0.cli.output import say, show_json
+from nova0.cli.output import Result
 from nova0.objects.backup import ROOT_DEVICE, Item
 
 
-def restore_copy(args: argparse.Namespace) -> int:
-    """Restore a server, a volume or one disk of a server under a new name. Return 1 if that failed."""
+def restore_copy(args: argparse.Namespace) -> Result:
+    """Restore a server, a volume or one disk of a server under a new name. The exit code is 1 if that failed."""
     is_server = args.volume is None and args.device is None
     with connected(args) as (client, repository, state_path, progress):
         restore = DiskRestore(client, repository, state_path, progress)
@@ -24,20 +24,15 @@ def restore_copy(args: argparse.Namespace) -> int:
             restore.disk_as_volume(args.backup, "volume", args.volume, ROOT_DEVICE, args.new_name)
     [result] = restore.results
     source = f"{result['kind']} {result['name'] or result['id']}"
-    if args.json:
-        show_json({"restored": restore.results})
-    elif result["error"]:
-        say(f"{source}: NOT RESTORED: {result['error']}")
-    else:
-        source = source if args.device is None else f"{args.device} of {source}"
-        say(f"{'server' if is_server else 'volume'} {args.new_name} is a copy of {source} in backup {result['backup']}")
-        for note in result["notes"]:
-            say(note)
-    return 1 if result["error"] else 0
+    if result["error"]:
+        return Result({"restored": restore.results}, f"{source}: NOT RESTORED: {result['error']}", code=1)
+    source = source if args.device is None else f"{args.device} of {source}"
+    line = f"{'server' if is_server else 'volume'} {args.new_name} is a copy of {source} in backup {result['backup']}"
+    return Result({"restored": restore.results}, line, *result["notes"])
 
 
-def run_boot_tests(args: argparse.Namespace) -> int:
-    """Test one server, or all servers of a backup one after another. Return 1 if any of them failed."""
+def run_boot_tests(args: argparse.Namespace) -> Result:
+    """Test one server, or all servers of a backup one after another. The exit code is 1 if any of them failed."""
     results = []
     with connected(args) as (client, repository, state_path, progress):
         if args.server is None:
@@ -50,10 +45,9 @@ def run_boot_tests(args: argparse.Namespace) -> int:
         for one in servers:
             outcome = boot_test(client, repository, state_path, progress, backup, one.id, args.timeout or TIMEOUT_S)
             results.append({"id": one.id, "name": one.name, "result": outcome.result, "detail": outcome.detail})
-    if args.json:
-        show_json({"backup": backup, "tests": results})
-    else:
-        say(f"backup {backup}{'' if results else ' contains no servers'}")
-        for result in results:
-            say(f"server {result['name']}: {result['result'].replace('failed', 'FAILED')}: {result['detail']}")
-    return 1 if any(result["result"] == "failed" for result in results) else 0
+    return Result(
+        {"backup": backup, "tests": results},
+        f"backup {backup}{'' if results else ' contains no servers'}",
+        *(f"server {one['name']}: {one['result'].replace('failed', 'FAILED')}: {one['detail']}" for one in results),
+        code=1 if any(one["result"] == "failed" for one in results) else 0,
+    )

@@ -6,6 +6,7 @@ import argparse
 from typing import Any
 
 from nova0.cli import number
+from nova0.cli.output import Result, counted
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
@@ -31,12 +32,11 @@ def source(args: argparse.Namespace) -> dict[str, Any]:
     return {key: value for key in ("provider", "group", "role") if (value := getattr(args, key)) is not None}
 
 
-def save(args: argparse.Namespace, name: str) -> int:
+def save(args: argparse.Namespace, name: str) -> Result:
     from urllib.parse import quote
 
     from nova0.cli.classes import members
     from nova0.cli.failure import Failure
-    from nova0.cli.output import counted, say, show_json
     from nova0.controller.identity.class_list import NAME_RULE, is_name
 
     if not is_name(name):
@@ -47,12 +47,10 @@ def save(args: argparse.Namespace, name: str) -> int:
         "PUT", "identity", f"{members.CLASSES}/{quote(name)}", json={"class": wanted}
     )
     found = answer.json()["class"]
-    if args.json:
-        show_json(found)
-    else:
-        known = counted(found["member_count"], "known member")
-        say(f"class {name}: each member of group {found['group']} ({known}) gets a project {name}-USER at sign-in")
-    return 0
+    known = counted(found["member_count"], "known member")
+    return Result(
+        found, f"class {name}: each member of group {found['group']} ({known}) gets a project {name}-USER at sign-in"
+    )
 
 
 def _quota(text: str) -> tuple[str, int]:

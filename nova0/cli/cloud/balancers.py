@@ -14,7 +14,7 @@ from nova0.cli.cloud import key_manager
 from nova0.cli.cloud.balancer_options import HTTPS
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
-from nova0.cli.output import Progress, counted, say, show_json
+from nova0.cli.output import Progress, Result, counted
 from nova0.cli.servers import servers
 from nova0.deprecation import warn_user
 
@@ -102,13 +102,9 @@ def wait(cloud: Cloud, args: argparse.Namespace, balancer: Overview) -> Overview
     return balancer
 
 
-def change(cloud: Cloud, args: argparse.Namespace, method: str, path: str, **fields: Any) -> int:
-    """Create or update a load balancer, wait for its host, print the result and return the exit status."""
+def change(cloud: Cloud, args: argparse.Namespace, method: str, path: str, **fields: Any) -> Result:
+    """Create or update a load balancer, wait for its host, and return the result."""
     balancer = wait(cloud, args, cloud.ask(method, SERVICE, path, json={"overview": fields}).json()["overview"])
-    if args.json:
-        show_json(balancer)
-    else:
-        ports = ports_of(balancer["listeners"]) or "no port"
-        targets = counted(len({one["address"] for one in balancer["members"]}), "server")
-        say(f"{name_of(balancer)} at {address_of(balancer)} forwards {ports} to {targets}")
-    return 0
+    ports = ports_of(balancer["listeners"]) or "no port"
+    targets = counted(len({one["address"] for one in balancer["members"]}), "server")
+    return Result(balancer, f"{name_of(balancer)} at {address_of(balancer)} forwards {ports} to {targets}")

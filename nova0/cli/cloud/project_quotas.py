@@ -6,6 +6,7 @@ import argparse
 from typing import TYPE_CHECKING
 
 from nova0.cli.failure import Failure
+from nova0.cli.output import Result, Rows
 
 if TYPE_CHECKING:
     from nova0.cli.cloud.cloud import Cloud
@@ -45,11 +46,10 @@ def configure(parser: argparse.ArgumentParser, options: Options) -> None:
         parser.add_argument(f"--{option.replace('_', '-')}", metavar="N", help=what)
 
 
-def run(args: argparse.Namespace, options: Options, collection: str) -> int:
+def run(args: argparse.Namespace, options: Options, collection: str) -> Result:
     """Set the quotas that were given, and show all of them. `collection` is their path in the nova0 API."""
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.machine import settings
-    from nova0.cli.output import show_json, show_table
 
     wanted = {
         name: parse_limit(f"--{option.replace('_', '-')} {given}", given)
@@ -60,11 +60,5 @@ def run(args: argparse.Namespace, options: Options, collection: str) -> int:
     cloud = Cloud.named()
     path = f"{collection}/{find(cloud, 'project', args.project)}"
     answer = cloud.ask("PUT", "nova0", path, json=wanted).json() if wanted else cloud.get("nova0", path)
-    if args.json:
-        show_json(answer)
-        return 0
-    show_table(
-        ["QUOTA", "LIMIT", "USED"],
-        [[name, limit, answer["used"].get(name, "-")] for name, limit in answer["limits"].items()],
-    )
-    return 0
+    rows = [[name, limit, answer["used"].get(name, "-")] for name, limit in answer["limits"].items()]
+    return Result(answer, Rows(["QUOTA", "LIMIT", "USED"], rows))

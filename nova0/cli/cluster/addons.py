@@ -12,7 +12,7 @@ from nova0.cli.classes.members import administrator
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
 from nova0.cli.machine import role, settings
-from nova0.cli.output import counted, reserved_for_json, say, show_json
+from nova0.cli.output import Result, counted, reserved_for_json, say
 from nova0.controller.heat import installation
 
 POLL_INTERVAL_S = 0.5
@@ -22,13 +22,10 @@ def listed(admin: Cloud) -> list[dict[str, Any]]:
     return list(admin.get("nova0", "/addons")["addons"])
 
 
-def run(action: Callable[[argparse.Namespace], dict[str, Any]], args: argparse.Namespace) -> int:
-    """Run an action. With --json, print its result, and send its messages to standard error."""
+def run(action: Callable[[argparse.Namespace], dict[str, Any]], args: argparse.Namespace) -> Result:
+    """Run an action. It prints its own messages, which go to standard error with --json."""
     with reserved_for_json(args):
-        result = action(args)
-    if args.json:
-        show_json(result)
-    return 0
+        return Result(action(args))
 
 
 def install(args: argparse.Namespace) -> dict[str, Any]:

@@ -22,7 +22,7 @@ from nova0.cli.cluster import held_guests
 from nova0.cli.failure import Failure, NoClient, NoCloud, NoNode
 from nova0.cli.machine import mesh_door, settings
 from nova0.cli.machine import role as roles
-from nova0.cli.output import show_json, show_table
+from nova0.cli.output import Result, Rows
 from nova0.cli.servers.acting import Outcome, tell
 from nova0.mesh.errors import MeshError
 
@@ -33,29 +33,23 @@ ANSWERS_WITHIN_S = 2.0
 _HEARD = ("up", "suspect")
 
 
-def listed(args: argparse.Namespace, why: NoCloud | None) -> int:
-    """Show them, as a table or, with `args.json`, as JSON; without `why` they were asked for. Exit code."""
+def listed(args: argparse.Namespace, why: NoCloud | None) -> Result:
+    """Return this host's guests. `why` is the cloud's error, or None if the user has asked for the local guests."""
     with _node(args, why) if why else mesh_door.local_node(args, ("host",)) as node:
         guests = held_guests.all_of(node)
         host = node.members()[0]["host"]
-    if args.json:
-        show_json([{**guest, "host": host} for guest in guests])
-        return 0
-    show_table(
-        ["NAME", "STATUS", "HOST", "ADDRESS"],
-        [[held_guests.name(g), held_guests.state(g), host, " ".join(g["addresses"]) or "-"] for g in guests],
-        empty="no guests on this machine",
-    )
-    return 0
+    rows = [[held_guests.name(g), held_guests.state(g), host, " ".join(g["addresses"]) or "-"] for g in guests]
+    table = Rows(["NAME", "STATUS", "HOST", "ADDRESS"], rows, empty="no guests on this machine")
+    return Result([{**guest, "host": host} for guest in guests], table)
 
 
 def unless_asked(
     args: argparse.Namespace,
     ask: Callable[[Cloud, list[str], bool], Iterator[Outcome]],
-    here: Callable[[argparse.Namespace, list[str], NoCloud], int],
+    here: Callable[[argparse.Namespace, list[str], NoCloud], Result],
     doing: str,
-) -> int:
-    """`ask` the cloud for it; where none can be asked, have it done `here`. Exit code."""
+) -> Result:
+    """`ask` the cloud for it; where none can be asked, have it done `here`."""
     try:
         outcomes = ask(Cloud.of(args), args.names, not args.no_wait)
         return tell(outcomes, f"{doing} {' '.join(args.names)} ...", args.json)
@@ -63,17 +57,17 @@ def unless_asked(
         return here(args, args.names, why)
 
 
-def start(args: argparse.Namespace, names: list[str], why: NoCloud) -> int:
-    """Start those guests: all are looked up before one is touched. Exit code. Raises Failure."""
+def start(args: argparse.Namespace, names: list[str], why: NoCloud) -> Result:
+    """Start those guests: all are looked up before one is touched. Raises Failure."""
     return _power(args, names, why, "start_here", {}, "runs")
 
 
-def stop(args: argparse.Namespace, names: list[str], why: NoCloud) -> int:
+def stop(args: argparse.Namespace, names: list[str], why: NoCloud) -> Result:
     """Have them shut down; their power is cut after SHUTDOWN_TIMEOUT_S. Else as `start`."""
     return _power(args, names, why, "stop_here", {"shutdown_timeout_s": SHUTDOWN_TIMEOUT_S}, "is stopped")
 
 
-def restart(args: argparse.Namespace, names: list[str], why: NoCloud) -> int:
+def restart(args: argparse.Namespace, names: list[str], why: NoCloud) -> Result:
     """By a power cycle with `args.hard`. Else as `stop`."""
     timeout_s = 0.0 if args.hard else SHUTDOWN_TIMEOUT_S
     return _power(args, names, why, "reboot_here", {"shutdown_timeout_s": timeout_s}, "runs again")
@@ -129,7 +123,7 @@ def explained(args: argparse.Namespace, why: NoCloud) -> str:
 
 def _power(
     args: argparse.Namespace, names: list[str], why: NoCloud, method: str, more: dict[str, Any], done: str
-) -> int:
+) -> Result:
     with _node(args, why, to_change=True) as node:
         guests = held_guests.all_of(node)
         chosen = {guest["uuid"]: guest for guest in [_find(guests, name) for name in names]}

@@ -55,7 +55,7 @@ def promote(args: argparse.Namespace) -> None:
     with mesh_door.local_node(args, ("controller",)) as node:
         _wait_for_hosts(node, copy.controller)
         answers = {"adopt": True, "yes": True, "choose": [], "discard": [], "dry_run": False, "json": False}
-        accepting.accept(node, argparse.Namespace(**answers), state_path)
+        accepting.accept(node, argparse.Namespace(**answers), state_path).show(as_json=False)
 
 
 def _question(copy: StoreCopy, known: list[dict[str, Any]]) -> str:

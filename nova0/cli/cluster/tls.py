@@ -5,9 +5,9 @@ from __future__ import annotations
 import argparse
 from typing import Any
 
-from nova0.cli import output
 from nova0.cli.failure import Failure
 from nova0.cli.machine import mesh_door, settings
+from nova0.cli.output import Fields, Result
 from nova0.mesh.errors import MeshError
 
 TIMEOUT_S = 86_400.0  # The controller enforces the shorter limit of each step.
@@ -23,26 +23,21 @@ def acme_urls(args: argparse.Namespace, url: str) -> list[str]:
     return list(status["urls"]) if status["public_url"] == url.rstrip("/") else []
 
 
-def call(args: argparse.Namespace, method: str, **arguments: Any) -> int:
-    """Return the exit status, which is 1 if the certificate has a health issue."""
+def call(args: argparse.Namespace, method: str, **arguments: Any) -> Result:
+    """Return the TLS status. The exit code is 1 if the certificate has a health issue."""
     from nova0.cli.cluster import controllers
 
     controllers.require_leader(args, settings.state_path(args))
     with mesh_door.local_node(args, ("controller",)) as node:
         status = node.ask(f"tls.{method}", TIMEOUT_S, **arguments)
-    if args.json:
-        output.show_json(status)
-    else:
-        output.show_fields(
-            [
-                ("public URL", status["public_url"]),
-                ("ACME names", " ".join(status["names"]) or "none"),
-                ("ACME URLs", " ".join(status["urls"])),
-                ("directory", status["directory"]),
-                ("challenge", status["challenge"]),
-                ("expires", status["expires_at"]),
-                ("renews", status["renews_at"]),
-                *(("warning", one) for one in status["issues"]),
-            ]
-        )
-    return 1 if status["issues"] else 0
+    fields = [
+        ("public URL", status["public_url"]),
+        ("ACME names", " ".join(status["names"]) or "none"),
+        ("ACME URLs", " ".join(status["urls"])),
+        ("directory", status["directory"]),
+        ("challenge", status["challenge"]),
+        ("expires", status["expires_at"]),
+        ("renews", status["renews_at"]),
+        *(("warning", one) for one in status["issues"]),
+    ]
+    return Result(status, Fields(fields), code=1 if status["issues"] else 0)

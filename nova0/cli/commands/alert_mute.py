@@ -11,6 +11,7 @@ Example:
 import argparse
 
 from nova0.cli import number
+from nova0.cli.output import Result, say
 
 JSON = True
 
@@ -24,9 +25,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
     period.add_argument("--off", action="store_true", help="end the muting now")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import alerts
-    from nova0.cli.output import say, show_json
 
     admin, changed = alerts.administrator(args), []
     body = {"alert_destination": {"mute_s": 0 if args.off else args.seconds or 3600}}
@@ -40,6 +40,4 @@ def run(args: argparse.Namespace) -> int:
             line = f"{one['name']} is a heartbeat, and continues"
         if not args.json:
             say(line)
-    if args.json:
-        show_json(changed)
-    return 0
+    return Result(changed)

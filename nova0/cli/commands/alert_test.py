@@ -10,6 +10,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, say
+
 JSON = True
 
 
@@ -17,9 +19,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", nargs="?", metavar="NAME", help="name or ID of the destination (default: all)")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import alerts
-    from nova0.cli.output import say, show_json
 
     admin, results = alerts.administrator(args), []
     for one in alerts.selected(admin, args.name):
@@ -27,6 +28,4 @@ def run(args: argparse.Namespace) -> int:
         results.append({"id": one["id"], "name": one["name"]} | result)
         if not args.json:
             say(f"{one['name']}: " + ("delivered" if result["delivered"] else f"failed: {result['error']}"))
-    if args.json:
-        show_json(results)
-    return 0 if all(one["delivered"] for one in results) else 1
+    return Result(results, code=0 if all(one["delivered"] for one in results) else 1)

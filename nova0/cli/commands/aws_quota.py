@@ -14,6 +14,7 @@ Example:
 import argparse
 
 from nova0.cli.cloud import project_quotas
+from nova0.cli.output import Result
 
 JSON = True
 OPTIONS = {
@@ -27,5 +28,5 @@ def configure(parser: argparse.ArgumentParser) -> None:
     project_quotas.configure(parser, OPTIONS)
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     return project_quotas.run(args, OPTIONS, "/s3-quotas")

@@ -16,6 +16,7 @@ Example:
 import argparse
 
 from nova0.cli.backups import options
+from nova0.cli.output import Progress, Result, counted
 
 JSON = True
 _STAGES = {"copy": "copying the database", "check": "verifying the copy", "pack": "writing the archive"}
@@ -34,13 +35,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     options.add_key_file(parser)
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     import tempfile
     from pathlib import Path
 
     from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
-    from nova0.cli.output import Progress, counted, show_json
     from nova0.cli.store import access
     from nova0.controller.data_files import references
     from nova0.controller.recovery import archive
@@ -88,19 +88,19 @@ def run(args: argparse.Namespace) -> int:
     finally:
         progress.end()
     size = file.stat().st_size
-    if args.json:
-        images = {"images": manifest.images, "left_out": gone, "images_elsewhere": manifest.elsewhere}
-        disks = {"servers_left_out": counts["server"], "volumes_left_out": counts["volume"]}
-        disks["objects_left_out"] = counts["S3 object"]
-        show_json({"file": file, "bytes": size, "rows": manifest.rows, "notes": notes} | images | disks)
-        return 0
-    print(f"{file}: the database, {counted(image_count, 'image')}, the cluster's keys; {size / 1e6:.1f} MB")
-    omitted = f"{counted(counts['server'], 'server')} and {counted(counts['volume'], 'volume')}"
-    print(f"not in the backup: the disks of {omitted}; `nova0 backup --all DIR` includes them")
-    for noun in (data.noun for data in references.declared() if data.is_backed_up and counts.get(data.noun)):
-        print(f"not in the backup: the data of {counted(counts[noun], noun)}; --all includes it too")
-    for line in archive.left_out(manifest.elsewhere) + notes:
-        print(line)
-    for image in gone:
-        print(f"image {image} was skipped because it was deleted during the backup")
-    return 0
+    images = {"images": manifest.images, "left_out": gone, "images_elsewhere": manifest.elsewhere}
+    disks = {"servers_left_out": counts["server"], "volumes_left_out": counts["volume"]}
+    disks["objects_left_out"] = counts["S3 object"]
+
+    def print_text() -> None:
+        print(f"{file}: the database, {counted(image_count, 'image')}, the cluster's keys; {size / 1e6:.1f} MB")
+        omitted = f"{counted(counts['server'], 'server')} and {counted(counts['volume'], 'volume')}"
+        print(f"not in the backup: the disks of {omitted}; `nova0 backup --all DIR` includes them")
+        for noun in (data.noun for data in references.declared() if data.is_backed_up and counts.get(data.noun)):
+            print(f"not in the backup: the data of {counted(counts[noun], noun)}; --all includes it too")
+        for line in archive.left_out(manifest.elsewhere) + notes:
+            print(line)
+        for image in gone:
+            print(f"image {image} was skipped because it was deleted during the backup")
+
+    return Result({"file": file, "bytes": size, "rows": manifest.rows, "notes": notes} | images | disks, print_text)

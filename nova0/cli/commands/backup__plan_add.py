@@ -22,6 +22,7 @@ import argparse
 
 from nova0.cli import nouns, number
 from nova0.cli.backups import plan_options
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -52,7 +53,6 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.backups import plans
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
-    from nova0.cli.output import say, show_json
     from nova0.cli.servers import servers
 
     if args.all:
@@ -67,15 +67,14 @@ def run(args: argparse.Namespace) -> int:
     which["makes"] = "backup" if args.backups else "snapshot"
     wanted = {**which, **schedule, "period": "weekly" if args.weekly else "daily", "rotation": args.keep}
     plan = cloud.post("nova0", "/backup-plans", {"backup_plan": wanted})["backup_plan"]
-    if args.json:
-        show_json(plan)
-    else:
-        start = "" if schedule else "; the first backup starts in a minute"
-        print(f"plan {plan['id'][:8]}: {plans.when(plan)}, the newest {args.keep} are kept{start}")
-        if "stored_in" in plan:  # The controller of an earlier release does not say this.
-            say(f"the copies are stored in {plan['stored_in']}")
-        for what in plan.get("omits", ()):
-            say(f"the plan omits {what}")
+    start = "" if schedule else "; the first backup starts in a minute"
+    Result(
+        plan,
+        lambda: print(f"plan {plan['id'][:8]}: {plans.when(plan)}, the newest {args.keep} are kept{start}"),
+        # The controller of an earlier release does not say where the copies are.
+        *([f"the copies are stored in {plan['stored_in']}"] if "stored_in" in plan else []),
+        *(f"the plan omits {what}" for what in plan.get("omits", ())),
+    ).show(args.json)
     with suppress(Failure):  # The plan exists, even if the controller is too old or too busy for this request.
         if warning := cloud.get("nova0", "/backup-plan-quotas")["warning"]:
             print(f"nova0: warning: {cloud.qualify_hints(warning)}", file=sys.stderr)

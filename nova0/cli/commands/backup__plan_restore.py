@@ -12,6 +12,7 @@ Example:
 import argparse
 
 from nova0.cli import nouns
+from nova0.cli.output import Result, Rows, counted
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -27,12 +28,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli import asking
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.operations import following
-    from nova0.cli.output import counted, show_json, show_table
     from nova0.cli.servers import servers, snapshots
 
     if args.list and (args.backup or args.no_volumes):
@@ -42,15 +42,11 @@ def run(args: argparse.Namespace) -> int:
     path = f"/servers/{server['id']}/plan-backups"
     backups = cloud.get("nova0", path)["backups"]
     if args.list:
-        if args.json:
-            show_json(backups)
-        else:
-            rows = [
-                [one["id"], one["name"], one["created_at"], one["status"], len(one["volumes"]), one["stored_in"]]
-                for one in backups
-            ]
-            show_table(["ID", "NAME", "CREATED", "STATUS", "VOLUMES", "STORED IN"], rows)
-        return 0
+        rows = [
+            [one["id"], one["name"], one["created_at"], one["status"], len(one["volumes"]), one["stored_in"]]
+            for one in backups
+        ]
+        return Result(backups, Rows(["ID", "NAME", "CREATED", "STATUS", "VOLUMES", "STORED IN"], rows))
     if args.backup:
         backup = nouns.chosen(backups, args.backup, "backup")
     elif available := [one for one in backups if one["status"] == "available"]:
@@ -71,4 +67,4 @@ def run(args: argparse.Namespace) -> int:
     following.follow(cloud, args, server, call, {"volumes": not args.no_volumes})
     outcome = f"is back at backup {backup['name']}" + (f", with {counted(len(volumes), 'volume')}" if volumes else "")
     outcome += f"\n{lacks}, whose data is unchanged" if omitted else ""
-    return following.tell(cloud, args, server, outcome, backup=backup["id"], omitted_volumes=omitted)
+    return following.result(cloud, args, server, outcome, backup=backup["id"], omitted_volumes=omitted)

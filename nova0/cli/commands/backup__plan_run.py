@@ -10,6 +10,8 @@ Example:
 import argparse
 from typing import Any
 
+from nova0.cli.output import Result, counted
+
 JSON = True
 
 
@@ -18,10 +20,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--test", action="store_true", help="test the backups of a plan for the whole cloud instead")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.backups import plans
     from nova0.cli.failure import Failure
-    from nova0.cli.output import counted, say, show_json
 
     cloud, plan = plans.find(args)
     if plans.is_for_cloud(plan):
@@ -39,11 +40,7 @@ def run(args: argparse.Namespace) -> int:
         errors = [f"{id}: {cloud.qualify_hints(one['error'])}" for id, one in runs.items() if one["error"]]
         lines = [f"{counted(len(runs) - len(errors), 'backup')} stored in {result['stored_in']}"]
         lines += [f"{id} omits {what}" for id, one in runs.items() for what in one["omitted"]]
-    if args.json:
-        show_json(result)
-    for line in () if args.json else [*filter(None, lines), *(f"FAILED: {one}" for one in errors)]:
-        say(line)
-    return 1 if errors else 0
+    return Result(result, *filter(None, lines), *(f"FAILED: {one}" for one in errors), code=1 if errors else 0)
 
 
 def _job_stage(job: dict[str, Any]) -> str:

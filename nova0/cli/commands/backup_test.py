@@ -14,6 +14,7 @@ Example:
 import argparse
 
 from nova0.cli.backups import options
+from nova0.cli.output import Result
 
 JSON = True
 MAX_TIMEOUT_S = 3600
@@ -29,7 +30,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.backups import copy_commands
     from nova0.cli.failure import Failure
 

@@ -15,6 +15,7 @@ Example:
 import argparse
 
 from nova0.cli.cloud import balancer_options
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -26,7 +27,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--lan", action="store_true", help="also give it a LAN address (see `nova0 network lan`)")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import balancers
     from nova0.cli.cloud.cloud import Cloud
 

@@ -12,6 +12,7 @@ Example:
 import argparse
 
 from nova0.cli.cloud import balancer_options
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -28,7 +29,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import balancers
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure

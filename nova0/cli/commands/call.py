@@ -15,6 +15,7 @@ import argparse
 import os
 
 from nova0.cli import number
+from nova0.cli.output import Result, show_json
 
 JSON = True
 
@@ -38,10 +39,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cluster import authority
     from nova0.cli.machine import mesh_door
-    from nova0.cli.output import show_json
 
     agent = mesh_door.agent_name(args.agent)
     values = mesh_door.arguments(args.arguments)
@@ -54,8 +54,11 @@ def run(args: argparse.Namespace) -> int:
             answer = operators.call(node, operator, agent, args.method, values, timeout_s=args.timeout)
         else:
             answer = node.call(agent, args.method, values, timeout_s=args.timeout, traceparent=args.traceparent)
-    if args.json or isinstance(answer, dict | list):
-        show_json(answer)
-    elif answer is not None:
-        print(answer)
-    return 0
+
+    def print_text() -> None:
+        if isinstance(answer, dict | list):
+            show_json(answer)
+        elif answer is not None:
+            print(answer)
+
+    return Result(answer, print_text)

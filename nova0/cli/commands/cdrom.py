@@ -13,6 +13,7 @@ Example:
 import argparse
 
 from nova0.cli import nouns
+from nova0.cli.output import Result
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -26,7 +27,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--boot", choices=("cdrom", "hd"), help="first boot device; the other device is tried second")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from typing import Any
 
     from nova0.cli.cloud.cloud import Cloud
@@ -51,6 +52,6 @@ def run(args: argparse.Namespace) -> int:
         names = [image["name"] for image in cloud.pages("image", "/images", "images", id=image_id)]
         has = f"{next(filter(None, names), image_id)} in its CD drive"
     when = " (from its next start or hard restart)" if args.boot else ""
-    return following.tell(
+    return following.result(
         cloud, args, server, f"has {has}; boot order: {', '.join(cdrom['boot_order'])}{when}", **cdrom
     )

@@ -49,7 +49,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     group_class.configure(parser)
 
 
-def run(args: argparse.Namespace) -> Result | int:
+def run(args: argparse.Namespace) -> Result:
     import sys
 
     from nova0.cli import terminal

@@ -18,7 +18,7 @@ Example:
 
 import argparse
 
-from nova0.cli.output import Result, show_json
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -78,10 +78,7 @@ def _print_cloud_conf(args: argparse.Namespace) -> int:
     from nova0.cli.cloud.cloud import Cloud
 
     text, notes = kubernetes.configuration(Cloud.of(args), args.region, allows_loopback=args.local)
-    if args.json:
-        show_json({"cloud_conf": text})
-    else:
-        print(text)
+    Result({"cloud_conf": text}, lambda: print(text)).show(args.json)
     for note in notes:
         print(f"nova0: {note}", file=sys.stderr)
     return 0

@@ -13,6 +13,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -25,7 +27,6 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud import workflows
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.output import say, show_json
     from nova0.cli.servers import host_dependencies, servers
 
     cloud = Cloud.of(args)
@@ -39,13 +40,11 @@ def run(args: argparse.Namespace) -> int:
         [{key: one[key] for key in ("kind", "id", "name")} for one in results if one["outcome"] == outcome]
         for outcome in ("created", "skipped")
     )
-    if args.json:
-        show_json({"id": server["id"], "name": args.name, "volumes": volumes, "not_copied": skipped})
-    else:
-        say(f"{args.name} is a copy of {source['name']}")
-        for one in volumes:
-            say(f"created volume {one['name']}")
-        for one in skipped:
-            say(f"not copied: {one['kind']} {one['name']}")
+    Result(
+        {"id": server["id"], "name": args.name, "volumes": volumes, "not_copied": skipped},
+        f"{args.name} is a copy of {source['name']}",
+        *(f"created volume {one['name']}" for one in volumes),
+        *(f"not copied: {one['kind']} {one['name']}" for one in skipped),
+    ).show(args.json)
     host_dependencies.warn(cloud, server["id"])
     return 0

@@ -15,6 +15,7 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -27,13 +28,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     server_names.configure_login(parser)
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result | int:
     from functools import cache, partial
     from pathlib import Path
 
     from nova0.cli import terminal
     from nova0.cli.failure import Failure
-    from nova0.cli.output import show_json
     from nova0.cli.servers import directory_copy, file_copy, secure_shell
 
     target, local = file_copy.remote(args.destination), Path(args.destination)
@@ -74,6 +74,6 @@ def run(args: argparse.Namespace) -> int:
             errors.append(failure.message)
     for message in errors:
         terminal.complain(message)
-    if args.json and not errors:
-        show_json({"source": args.source[0], "sources": args.source, "destination": args.destination, "bytes": size})
-    return 1 if errors else 0
+    if errors:
+        return 1
+    return Result({"source": args.source[0], "sources": args.source, "destination": args.destination, "bytes": size})

@@ -26,6 +26,8 @@ import os
 import sys
 from typing import Any
 
+from nova0.cli.output import Result, Rows
+
 JSON = True
 
 
@@ -36,28 +38,23 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="with --fix: do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from dataclasses import asdict
 
     from nova0.cli import doctor_output
     from nova0.cli.failure import Failure
-    from nova0.cli.output import show_json, show_table
 
     if args.fix and (args.host or args.fake):
         raise Failure("--fix changes the firewall of this machine, so it takes neither --host nor --fake", code=2)
     if args.yes and not args.fix:
         raise Failure("--yes needs --fix", code=2)
     findings = doctor_output.without_symptoms(_of_host(args) if args.host else _of_this_machine(args))
-    if args.json:
-        show_json([asdict(finding) for finding in findings])
-    else:
-        show_table(
-            ["CHECK", "STATE", "DETAIL", "REMEDY"],
-            [doctor_output.row(finding) for finding in findings],
-            below="REMEDY",
-        )
     unfixed = args.fix and any(one.subject.startswith("firewall") and one.level != "ok" for one in findings)
-    return 1 if unfixed or any(finding.level == "blocks" for finding in findings) else 0
+    return Result(
+        [asdict(finding) for finding in findings],
+        Rows(["CHECK", "STATE", "DETAIL", "REMEDY"], list(map(doctor_output.row, findings)), below="REMEDY"),
+        code=1 if unfixed or any(finding.level == "blocks" for finding in findings) else 0,
+    )
 
 
 def _fix_firewall(look: Any, *, yes: bool) -> None:

@@ -53,7 +53,7 @@ def run(args: argparse.Namespace) -> int:
     cloud = moving.administrator(args)
     moving.service_of(cloud, args.host)  # It suggests a name if the host is unknown.
     operation = workflows.start(cloud, "drain", {"host": args.host, "restart": args.restart})
-    moving.report(args, map(outcome, workflows.results(cloud, operation, quiet=args.json)))
+    moving.report(args, map(outcome, workflows.results(cloud, operation, quiet=args.json))).show(args.json)
     host_dependencies.warn(cloud, about={args.host, *(one["id"] for one in operation["results"])})
     workflows.check(cloud, operation)
     if not args.json:

@@ -16,6 +16,7 @@ Example:
 import argparse
 
 from nova0.cli import nouns
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -29,7 +30,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(no_wait=False)
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from functools import partial
     from typing import Any
     from urllib.parse import quote
@@ -62,4 +63,4 @@ def run(args: argparse.Namespace) -> int:
         host_dependencies.warn(cloud, server["id"])
         return f"is on {moving.shown(cloud, server['id'])[moving.HOST]}"
 
-    return 1 if moving.report(args, (moving.attempt(one, partial(evacuate, one)) for one in chosen)) else 0
+    return moving.report(args, (moving.attempt(one, partial(evacuate, one)) for one in chosen))

@@ -21,7 +21,7 @@ Example:
 
 import argparse
 
-from nova0.cli.output import Result, age, show_json, show_table
+from nova0.cli.output import Result, Rows, age
 
 JSON = True
 
@@ -39,7 +39,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--force", action="store_true", help="allow evicting the only running controller")
 
 
-def run(args: argparse.Namespace) -> Result | int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.asking import confirm
     from nova0.cli.cluster import authority
     from nova0.cli.failure import Failure
@@ -50,17 +50,14 @@ def run(args: argparse.Namespace) -> Result | int:
 
         with mesh_door.local_node(args) as node:
             rows = node.ask("tombstones")
-        if args.json:
-            show_json(rows)
-            return 0
-        show_table(
+        table = Rows(
             ["NAME", "BY", "WHEN", "REASON", "KEY"],
             [[r["name"], r["by"], age(max(0.0, time.time() - r["at"])), r["reason"], r["key"][:12]] for r in rows],
             empty="no evicted hosts",
             least=["KEY", "BY"],
             below="REASON",
         )
-        return 0
+        return Result(rows, table)
     if not args.host:
         raise Failure("specify a host (see `nova0 agents`) or --list", code=2)
     with mesh_door.local_node(args) as node:

@@ -11,6 +11,7 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -22,13 +23,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     server_names.configure_login(parser)
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     import shlex
     import subprocess
     import sys
 
     from nova0.cli.failure import Failure
-    from nova0.cli.output import show_json
     from nova0.cli.servers import secure_shell
 
     words = args.remote[1:] if args.remote[:1] == ["--"] else args.remote
@@ -41,5 +41,4 @@ def run(args: argparse.Namespace) -> int:
         secure_shell.become(command)
     done = subprocess.run(command, capture_output=True, check=False)
     output = {name: getattr(done, name).decode(errors="replace") for name in ("stdout", "stderr")}
-    show_json({"exit_code": done.returncode, **output})
-    return done.returncode
+    return Result({"exit_code": done.returncode, **output}, code=done.returncode)

@@ -21,7 +21,7 @@ import argparse
 from typing import TYPE_CHECKING, Any
 
 from nova0.cli import number
-from nova0.cli.output import Result, say, show_json, show_table
+from nova0.cli.output import Result, say, show_table
 
 if TYPE_CHECKING:
     from nova0.cli.cloud.cloud import Cloud
@@ -50,7 +50,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> Result | int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.operations import moving
@@ -72,15 +72,12 @@ def run(args: argparse.Namespace) -> Result | int:
         rule = {} if wants_release_0_1() else {"add_rule": True}
         made = cloud.post("nova0", "/exposed-ports", {"exposed_port": wanted | rule})["exposed_port"]
         host_dependencies.warn(cloud, server["id"])
-        if args.json:
-            show_json(made)
-            return 0
-        say(f"{_address(made)} forwards to port {port} of {server['name']}")
+        lines = [f"{_address(made)} forwards to port {port} of {server['name']}"]
         if "rule_error" in made:
-            say(f"the firewall rule was not added: {cloud.qualify_hints(made['rule_error'])}")
+            lines.append(f"the firewall rule was not added: {cloud.qualify_hints(made['rule_error'])}")
         if made["blocked"]:
-            say(_note(cloud, made))
-        return 0
+            lines.append(_note(cloud, made))
+        return Result(made, *lines)
     found = [one for one in cloud.get("nova0", "/exposed-ports")["exposed_ports"] if one | wanted == one]
     if args.rm and not found:
         raise Failure(f"no such port of {server['name']} is exposed: see `nova0 expose`")
@@ -98,7 +95,7 @@ def run(args: argparse.Namespace) -> Result | int:
     return Result(found, print_text)
 
 
-def _lan(cloud: "Cloud", args: argparse.Namespace) -> int:
+def _lan(cloud: "Cloud", args: argparse.Namespace) -> Result:
     from nova0.cli.servers import details, servers
 
     server, address, lan_name = servers.find(cloud, args.server), None, None
@@ -111,11 +108,8 @@ def _lan(cloud: "Cloud", args: argparse.Namespace) -> int:
     else:
         name = servers.typed(server["name"])
         outcome = f"has an interface on the LAN. If `nova0 show {name}` shows no lease, run `nova0 restart {name}`"
-    if args.json:
-        show_json({"id": server["id"], "name": server["name"], "lan_address": address, "lan_name": lan_name})
-    else:
-        say(f"{server['name']} {outcome}")
-    return 0
+    shown = {"id": server["id"], "name": server["name"], "lan_address": address, "lan_name": lan_name}
+    return Result(shown, f"{server['name']} {outcome}")
 
 
 def _address(exposed: dict[str, Any]) -> str:

@@ -7,6 +7,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, say
+
 JSON = True
 
 
@@ -14,11 +16,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("ids", nargs="+", metavar="RULE", help="rule IDs, as shown by `nova0 firewall list`")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import firewall
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
-    from nova0.cli.output import say, show_json
 
     cloud = Cloud.of(args)
     rules, chosen = firewall.rules(cloud, firewall.groups(cloud)), dict[str, firewall.Item]()
@@ -33,6 +34,4 @@ def run(args: argparse.Namespace) -> int:
         cloud.delete("network", f"/security-group-rules/{id}")
         if not args.json:
             say(f"deleted from {rule['applies_to']}: {rule['direction']} {firewall.traffic(rule)}, {rule['remote']}")
-    if args.json:
-        show_json({"removed": list(chosen)})
-    return 0
+    return Result({"removed": list(chosen)})

@@ -13,6 +13,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -21,14 +23,13 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result | int:
     import sys
 
     from nova0.cli.asking import confirm
     from nova0.cli.cluster import held_guests
     from nova0.cli.failure import Failure
     from nova0.cli.machine import mesh_door
-    from nova0.cli.output import show_json
 
     with mesh_door.local_node(args, ("host",)) as node:
         kept = {guest["uuid"]: guest for guest in held_guests.all_of(node) if guest["kept"]}
@@ -40,21 +41,15 @@ def run(args: argparse.Namespace) -> int:
         if args.server:
             kept = {uuid: kept[uuid] for uuid in args.server}
         if not kept:
-            if args.json:
-                show_json({"released": [], "left": []})
-            else:
-                print("no orphaned guests on this host")
-            return 0
+            return Result({"released": [], "left": []}, lambda: print("no orphaned guests on this host"))
         for guest in kept.values():
             words = (guest["uuid"], held_guests.name(guest), held_guests.state(guest), held_guests.doubt(guest))
             print("  ".join(words), file=sys.stderr if args.json else sys.stdout)
         confirm(f"remove {held_guests.count(len(kept), 'these')} and their disks from this machine?", args.yes)
         gone = node.call(f"compute@{node.members()[0]['host']}", "release", {"uuids": list(kept)}, timeout_s=1800)
     left = [uuid for uuid in kept if uuid not in gone]
-    if args.json:
-        show_json({"released": gone, "left": left})
-    else:
-        print(f"{held_guests.count(len(gone))} {'was' if len(gone) == 1 else 'were'} removed")
+    line = f"{held_guests.count(len(gone))} {'was' if len(gone) == 1 else 'were'} removed"
+    Result({"released": gone, "left": left}, lambda: print(line)).show(args.json)
     if left:
         raise Failure(f"could not remove {', '.join(left)}: see `nova0 guests` and the host's log")
     return 0

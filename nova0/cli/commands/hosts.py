@@ -19,7 +19,7 @@ Example:
 import argparse
 from typing import Any
 
-from nova0.cli.output import Result, Rows, show_json, show_table
+from nova0.cli.output import Result, Rows
 
 JSON = True
 
@@ -28,13 +28,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--pci", action="store_true", help="list the candidates for PCI passthrough")
 
 
-def run(args: argparse.Namespace) -> Result | int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.operations import moving
 
     hosts = moving.administrator(args).get("nova0", "/hosts", measure="false" if args.pci else "true")["hosts"]
     if args.pci:
-        _show_pci_devices(hosts, as_json=args.json)
-        return 0
+        return _pci_devices(hosts)
     rows = []
     for host in hosts:
         is_measured = host["cpu_percent"] is not None
@@ -57,12 +56,8 @@ def run(args: argparse.Namespace) -> Result | int:
     return Result(hosts, Rows(columns, rows, empty=empty, least=["ADDRESS", "VOLUMES"]))
 
 
-def _show_pci_devices(hosts: list[dict[str, Any]], *, as_json: bool) -> None:
-
+def _pci_devices(hosts: list[dict[str, Any]]) -> Result:
     devices = [{"host": host["name"]} | one for host in hosts for one in host.get("pci_devices", ())]
-    if as_json:
-        show_json(devices)
-        return
     rows = [
         [
             one["host"],
@@ -75,4 +70,4 @@ def _show_pci_devices(hosts: list[dict[str, Any]], *, as_json: bool) -> None:
         for one in devices
     ]
     columns = ["HOST", "ADDRESS", "ID", "GROUP", "ALIAS", "STATUS"]
-    show_table(columns, rows, empty="no host reports a candidate for PCI passthrough", below="STATUS")
+    return Result(devices, Rows(columns, rows, empty="no host reports a candidate for PCI passthrough", below="STATUS"))

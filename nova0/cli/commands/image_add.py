@@ -24,6 +24,8 @@ Example:
 import argparse
 from typing import Any
 
+from nova0.cli.output import Progress, Result, Rows
+
 JSON = True
 
 
@@ -48,18 +50,17 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result | int:
     from dataclasses import replace
 
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
-    from nova0.cli.output import Progress
     from nova0.cli.servers import adding_images, platforms, short_names
     from nova0.objects.architecture import X86_64, canonical
 
     if args.list:
-        return _list(args.json)
+        return _list()
     if not args.source:
         raise Failure("specify a distribution (`nova0 image add --list`), a URL or a file", code=2)
     if args.from_cloud:
@@ -85,10 +86,10 @@ def run(args: argparse.Namespace) -> int:
             progress.end()
             images.append(image)
             if not args.json:
-                _report(args, image)
+                _print_added(image)
     finally:
         progress.end()
-    return _report(args, images[0] | ({"also_added": images[1:]} if images[1:] else {})) if args.json else 0
+    return Result(images[0] | ({"also_added": images[1:]} if images[1:] else {}))
 
 
 def _properties(args: argparse.Namespace) -> dict[str, str]:
@@ -108,7 +109,6 @@ def _from_cloud(args: argparse.Namespace) -> int:
     from nova0.cli.imports import images, journal
     from nova0.cli.imports.job import Job
     from nova0.cli.imports.source_cloud import SourceCloud
-    from nova0.cli.output import Progress
     from nova0.cli.servers import adding_images
 
     if args.mirror or args.registry_user:
@@ -126,31 +126,25 @@ def _from_cloud(args: argparse.Namespace) -> int:
         with job.running(repr((original.id, original.digest, attributes, sha256))):
             image = images.copy(job, source, original, "image", attributes, sha256=sha256)
             omitted = sorted(job.record.omitted)
-    _report(args, image)
+    Result(image, lambda: _print_added(image)).show(args.json)
     if omitted:
         raise Failure(f"{name} was added without {'; '.join(omitted)}")
     return 0
 
 
-def _report(args: argparse.Namespace, image: dict[str, Any]) -> int:
-    from nova0.cli.output import show_json
+def _print_added(image: dict[str, Any]) -> None:
     from nova0.cli.servers import servers
     from nova0.objects import oci
 
-    if args.json:
-        show_json(image)
-        return 0
     user = image.get("os_admin_user") or "root"
     launch = f"nova0 launch {servers.typed(image['name'])} NAME"
     then = "nova0 vnc NAME" if image["disk_format"] == "iso" else f"nova0 ssh NAME (as {user})"
     print(f"added the image {image['name']}: {launch}" + ("" if oci.is_oci(image) else f", then {then}"))
-    return 0
 
 
-def _pull(args: argparse.Namespace) -> int:
+def _pull(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
-    from nova0.cli.output import Progress, show_json
     from nova0.cli.servers import adding_images, applications
 
     if given := [name for name in ("name", "sha256", "user", "uml", "public", "mirror", "arch") if vars(args)[name]]:
@@ -161,15 +155,10 @@ def _pull(args: argparse.Namespace) -> int:
         adding_images.warn(image, progress)
     finally:
         progress.end()
-    if args.json:
-        show_json(image)
-    else:
-        print(f"added the image {image['name']}: nova0 launch {args.source} NAME")
-    return 0
+    return Result(image, lambda: print(f"added the image {image['name']}: nova0 launch {args.source} NAME"))
 
 
-def _list(as_json: bool) -> int:
-    from nova0.cli.output import show_json, show_table
+def _list() -> Result:
     from nova0.controller.image.distributions import DISTRIBUTIONS
 
     rows = [
@@ -183,17 +172,14 @@ def _list(as_json: bool) -> int:
         for name, entry in DISTRIBUTIONS.items()
         for version in entry.versions
     ]
-    if as_json:
-        show_json(rows)
-        return 0
-    show_table(
+    table = Rows(
         ["NAME", "ALIASES", "SIZE", "USER", "SOURCE"],
         [
             [row["name"], row["also"], f"{row['size_mb']} MB", row["user"], str(row["site"]).removeprefix("https://")]
             for row in rows
         ],
     )
-    return 0
+    return Result(rows, table)
 
 
 def _also(name: str, code: str | None) -> list[str]:

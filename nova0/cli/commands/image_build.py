@@ -22,6 +22,8 @@ import argparse
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from nova0.cli.output import Progress, Result, reserved_for_json
+
 if TYPE_CHECKING:
     from nova0.cli.cloud.cloud import Cloud
 
@@ -58,12 +60,11 @@ def _refuse_over_others(folder: Path) -> None:
         )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import clouds
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.machine import processes, role, settings
-    from nova0.cli.output import reserved_for_json, show_json
     from nova0.host.image.tiny.packages import CannotBuild
 
     if args.name == "debian" and (args.source or args.arch == "arm64"):
@@ -93,9 +94,7 @@ def run(args: argparse.Namespace) -> int:
             name = build(args, folder, admin)
     except CannotBuild as error:
         raise Failure(str(error)) from error
-    if args.json:
-        show_json({"image": name, "directory": None if name else folder})
-    return 0
+    return Result({"image": name, "directory": None if name else folder})
 
 
 def _say(line: str) -> None:
@@ -129,7 +128,6 @@ def _root_filesystem(args: argparse.Namespace, folder: Path, admin: "Cloud | Non
     import shlex
 
     from nova0.cli.failure import Failure
-    from nova0.cli.output import Progress
     from nova0.cli.servers import built_images
     from nova0.objects.capabilities import CONTAINER, UML
 
@@ -157,7 +155,6 @@ def _debian(args: argparse.Namespace, folder: Path, admin: "Cloud | None") -> st
     import shlex
 
     from nova0.cli.failure import Failure
-    from nova0.cli.output import Progress
     from nova0.cli.servers import adding_images
     from nova0.controller.image.distributions import MIN_RAM_MB
     from nova0.host.image import debian

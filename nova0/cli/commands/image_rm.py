@@ -10,6 +10,7 @@ Example:
 import argparse
 
 from nova0.cli import nouns
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -18,11 +19,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", nargs="+", metavar="NAME", help="image names or IDs")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
-    from nova0.cli.output import show_json
     from nova0.cli.servers import image_kinds, servers
 
     settings.load(args)
@@ -44,6 +44,4 @@ def run(args: argparse.Namespace) -> int:
             ) from failure
         if not args.json:
             print(f"{image['name'] or image['id']} is deleted")
-    if args.json:
-        show_json({"removed": list(dict.fromkeys(image["id"] for image in found))})
-    return 0
+    return Result({"removed": list(dict.fromkeys(image["id"] for image in found))})

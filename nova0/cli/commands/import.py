@@ -29,6 +29,8 @@ import sys
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any
 
+from nova0.cli.output import Progress, Result
+
 if TYPE_CHECKING:
     from nova0.cli.imports.job import Job
 
@@ -60,7 +62,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result | int:
     from nova0.cli.failure import Failure
 
     for text in args.property or ():
@@ -85,20 +87,18 @@ def _job(args: argparse.Namespace, stack: ExitStack, name: str) -> Job:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.imports import journal
     from nova0.cli.imports.job import Job
-    from nova0.cli.output import Progress
 
     cloud, kind = Cloud.of(args), "volume" if args.volume else "server"
     opened = stack.enter_context(journal.opened(cloud.project_id, kind, name))
     return Job(cloud, opened, kind, name, Progress(quiet=args.json))
 
 
-def _from_file(args: argparse.Namespace, stack: ExitStack, properties: dict[str, str]) -> int:
+def _from_file(args: argparse.Namespace, stack: ExitStack, properties: dict[str, str]) -> Result | int:
     from nova0.cli import terminal
     from nova0.cli.failure import Failure
     from nova0.cli.imports import from_file, new_server
     from nova0.cli.operations import importing
     from nova0.cli.servers import servers
-    from nova0.cli.volumes import volumes
 
     found = importing.find(args.source, args.connect, must_boot=not args.volume, stack=stack, quiet=args.json)
     warning = found.warning
@@ -111,9 +111,7 @@ def _from_file(args: argparse.Namespace, stack: ExitStack, properties: dict[str,
             raise Failure("--volume requires a single disk and cannot be combined with --flavor or --network", code=2)
         volume = from_file.create_volume(job, found, yes=args.yes)
         attach = f"nova0 volume attach {servers.typed(job.name)} SERVER"
-        return volumes.tell(
-            args, volume, f"imported volume {job.name} ({found.size_gb} GiB): attach it with `{attach}`"
-        )
+        return Result(volume, f"imported volume {job.name} ({found.size_gb} GiB): attach it with `{attach}`")
     plan = from_file.plan(job, found, args.flavor, has_exact_size=args.exact_size)
     if warning:
         print(warning, file=sys.stderr)
@@ -133,10 +131,9 @@ def _from_cloud(args: argparse.Namespace, stack: ExitStack, properties: dict[str
     return _report(args, job, new_server.create(job, plan, args.network, yes=args.yes))
 
 
-def _abort(args: argparse.Namespace, job: Job) -> int:
+def _abort(args: argparse.Namespace, job: Job) -> Result:
     from nova0.cli import asking
     from nova0.cli.failure import Failure
-    from nova0.cli.volumes import volumes
 
     if not job.record.fingerprint:
         raise Failure(f"you have no unfinished import of the {job.kind} {job.name} on this machine")
@@ -145,20 +142,17 @@ def _abort(args: argparse.Namespace, job: Job) -> int:
         raise Failure(f"the server {job.name} has already started and may have new data, so it was kept")
     asking.confirm(f"Delete everything that the unfinished import of {job.name} has created?", args.yes)
     job.abort()
-    return volumes.tell(args, {"name": job.name}, f"removed the unfinished import of {job.name}")
+    return Result({"name": job.name}, f"removed the unfinished import of {job.name}")
 
 
 def _report(args: argparse.Namespace, job: Job, summary: dict[str, Any]) -> int:
     from nova0.cli.failure import Failure
-    from nova0.cli.output import show_json
     from nova0.cli.servers import host_dependencies, servers
 
     host_dependencies.warn(job.cloud, summary["id"])
-    if args.json:
-        show_json(summary)
-    else:
-        addresses = "".join(f" at {one}" for one in summary["addresses"])
-        print(f"{job.name} is running{addresses}: see `nova0 log {servers.typed(job.name)}`")
+    addresses = "".join(f" at {one}" for one in summary["addresses"])
+    line = f"{job.name} is running{addresses}: see `nova0 log {servers.typed(job.name)}`"
+    Result(summary, lambda: print(line)).show(args.json)
     if summary["not_copied"]:
         raise Failure(f"{job.name} was imported without {'; '.join(summary['not_copied'])}")
     return 0

@@ -49,6 +49,7 @@ import time
 from typing import TYPE_CHECKING
 
 from nova0.cli import number
+from nova0.cli.output import Progress, Result
 from nova0.cli.servers import sizes
 
 if TYPE_CHECKING:
@@ -144,13 +145,12 @@ def configure_server(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--registry-user", metavar="USER", help="log in to the registry of an OCI image")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli import terminal
     from nova0.cli.cloud import networks
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
-    from nova0.cli.output import Progress, show_json
     from nova0.cli.servers import (
         application_settings,
         host_dependencies,
@@ -214,45 +214,43 @@ def run(args: argparse.Namespace) -> int:
         application_settings.warn_of_unmounted_volumes(cloud, server_id, args.name)
     addresses = servers.addresses(server)
     lan_address = networks.lan_address(server, networks.required_lan(cloud)) if args.lan else None
-    if args.json:
-        stages = {stage: round(seconds, 2) for stage, seconds in progress.stages}
-        shown = {"id": server_id, "name": args.name, "status": server["status"], "addresses": addresses}
-        show_json({**shown, "lan_address": lan_address, "stages": stages, "instant": is_clone, "created": True})
-    elif args.no_wait:
-        print(f"{args.name} is being created: see `nova0 ps`")
-    elif server["status"] == "SHUTOFF" and not args.spare:
-        print(f"{args.name} has run and exited: see `nova0 log {servers.typed(args.name)}`")
-    elif args.spare:
-        print(f"{args.name} is in the warm pool: the next matching `nova0 launch --instant` takes it")
-    elif image.get("disk_format") == "iso":
-        print(f"{args.name} is booting from its CD: `nova0 vnc {servers.typed(args.name)}` shows its screen")
-    else:
-        where = f" at {' '.join(addresses)}" if addresses else ""
-        where = f" at {lan_address} on the LAN" if lan_address else where
-        then = f": nova0 ssh {servers.typed(args.name)}" if addresses else ""
-        if oci.is_oci(image):
-            then = f": nova0 log {servers.typed(args.name)}"
-        if servers.is_pretended(cloud, server_id):
-            then = ": simulated, no real guest is running"
-        print(f"{args.name} is ready{where} after {progress.elapsed():.1f} s{then}")
-    return 0
+
+    def print_text() -> None:
+        if args.no_wait:
+            print(f"{args.name} is being created: see `nova0 ps`")
+        elif server["status"] == "SHUTOFF" and not args.spare:
+            print(f"{args.name} has run and exited: see `nova0 log {servers.typed(args.name)}`")
+        elif args.spare:
+            print(f"{args.name} is in the warm pool: the next matching `nova0 launch --instant` takes it")
+        elif image.get("disk_format") == "iso":
+            print(f"{args.name} is booting from its CD: `nova0 vnc {servers.typed(args.name)}` shows its screen")
+        else:
+            where = f" at {' '.join(addresses)}" if addresses else ""
+            where = f" at {lan_address} on the LAN" if lan_address else where
+            then = f": nova0 ssh {servers.typed(args.name)}" if addresses else ""
+            if oci.is_oci(image):
+                then = f": nova0 log {servers.typed(args.name)}"
+            if servers.is_pretended(cloud, server_id):
+                then = ": simulated, no real guest is running"
+            print(f"{args.name} is ready{where} after {progress.elapsed():.1f} s{then}")
+
+    stages = {stage: round(seconds, 2) for stage, seconds in progress.stages}
+    shown = {"id": server_id, "name": args.name, "status": server["status"], "addresses": addresses}
+    shown |= {"lan_address": lan_address, "stages": stages, "instant": is_clone, "created": True}
+    return Result(shown, print_text)
 
 
-def _report_existing(cloud: "Cloud", args: argparse.Namespace) -> int:
+def _report_existing(cloud: "Cloud", args: argparse.Namespace) -> Result:
     """Report the server that --if-missing has found. A server whose creation has failed is an error."""
     from nova0.cli.cloud import networks
     from nova0.cli.failure import Failure
-    from nova0.cli.output import say, show_json
     from nova0.cli.servers import servers
 
     server = servers.find(cloud, args.name)
     if server["status"] == "ERROR":
         raise Failure(f"{args.name} already exists, but is in ERROR: see `nova0 show {servers.typed(args.name)}`")
-    if args.json:
-        lan_address = networks.lan_address(server, networks.required_lan(cloud)) if args.lan else None
-        shown = {"id": server["id"], "name": args.name, "status": server["status"]}
-        shown |= {"addresses": servers.addresses(server), "lan_address": lan_address}
-        show_json({**shown, "stages": {}, "instant": None, "created": False})
-    else:
-        say(f"{args.name} already exists and is {server['status']}: nothing was created")
-    return 0
+    # Only --json shows the address, so the text must not fail if the LAN is not set up.
+    lan_address = networks.lan_address(server, networks.required_lan(cloud)) if args.lan and args.json else None
+    shown = {"id": server["id"], "name": args.name, "status": server["status"], "addresses": servers.addresses(server)}
+    shown |= {"lan_address": lan_address, "stages": {}, "instant": None, "created": False}
+    return Result(shown, f"{args.name} already exists and is {server['status']}: nothing was created")

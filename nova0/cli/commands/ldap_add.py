@@ -12,6 +12,8 @@ Example:
 import argparse
 import sys
 
+from nova0.cli.output import Result, counted
+
 JSON = True
 TYPES = ("openldap", "ad", "freeipa", "389ds", "lldap", "authentik")
 _OVERRIDES = {
@@ -46,11 +48,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
         parser.add_argument(f"--{key.replace('_', '-')}", metavar=key.rpartition("_")[2].upper(), help=text)
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli import credential_files
     from nova0.cli.cloud import providers
     from nova0.cli.failure import Failure
-    from nova0.cli.output import counted, say, show_json
 
     admin = providers.administrator(args)
     old = {one["id"]: one for one in admin.get("identity", providers.PROVIDERS)["providers"] if one["kind"] == "ldap"}
@@ -62,20 +63,21 @@ def run(args: argparse.Namespace) -> int:
     path = f"{providers.path(args.name)}/ldap"
     answer = admin.ask("PUT", "identity", path, json={"ldap": wanted}, within_s=providers.CHECK_TIMEOUT_S)
     found = answer.json()["provider"]
-    if args.json:
-        show_json(found)
+    warnings = list(found["warnings"])
     if old.get(args.name, found)["issuer"] != found["issuer"]:
-        found["warnings"].append("The ID attribute has changed, so the earlier accounts and their rules do not apply.")
-    for warning in found["warnings"]:
+        warnings.append("The ID attribute has changed, so the earlier accounts and their rules do not apply.")
+    for warning in warnings:
         print(f"warning: {warning}", file=sys.stderr)
     if found["error"]:
+        Result(found).show(args.json)
         raise Failure(f"the settings of {args.name} are saved, but the import failed: {found['error']}")
-    if not args.json:
-        users = f"{found['active_users']} of {found['users']} users are active"
-        say(f"directory {args.name} ({found['settings']['type']}): {users}, with {counted(found['groups'], 'group')}")
-        say(f"users sign in with the domain {found['domain']} in the web UI, or OS_USER_DOMAIN_NAME={found['domain']}")
-        say(f"give a group access with `nova0 sso-rule add GROUP --provider {args.name} --project PROJECT`")
-    return 0
+    users = f"{found['active_users']} of {found['users']} users are active"
+    return Result(
+        found,
+        f"directory {args.name} ({found['settings']['type']}): {users}, with {counted(found['groups'], 'group')}",
+        f"users sign in with the domain {found['domain']} in the web UI, or OS_USER_DOMAIN_NAME={found['domain']}",
+        f"give a group access with `nova0 sso-rule add GROUP --provider {args.name} --project PROJECT`",
+    )
 
 
 def _given(args: argparse.Namespace) -> dict[str, object]:

@@ -14,6 +14,7 @@ Example:
 import argparse
 
 from nova0.cli.number import whole
+from nova0.cli.output import Result, reserved_for_json
 
 JSON = True
 
@@ -30,22 +31,21 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--days", type=whole(1, 365), default=30, metavar="N", help="lifetime in days (default: 30)")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     import shlex
 
     from nova0.cli.cloud.login import Login
     from nova0.cli.machine import settings
-    from nova0.cli.output import reserved_for_json, show_json
 
     login = Login(args.url, args.name, args.ca_file, settings.state_path(args))
     with reserved_for_json(args):
         login.authenticate(args.provider, args.user)
         login.choose_project(args.project)
         until = login.save(args.days)
-    if args.json:
-        entry = {"cloud": args.name, "file": login.path, "expires_at": f"{until:%Y-%m-%dT%H:%M:%SZ}"}
-        show_json(entry | {"user": login.user_name, "project": login.project_name})
-        return 0
-    print(f"signed in as {login.user_name} to the project {login.project_name} until {until:%Y-%m-%d}")
-    print(f"added the cloud {args.name} to {login.path}: try `OS_CLOUD={shlex.quote(args.name)} nova0 ps`")
-    return 0
+    entry = {"cloud": args.name, "file": login.path, "expires_at": f"{until:%Y-%m-%dT%H:%M:%SZ}"}
+
+    def print_text() -> None:
+        print(f"signed in as {login.user_name} to the project {login.project_name} until {until:%Y-%m-%d}")
+        print(f"added the cloud {args.name} to {login.path}: try `OS_CLOUD={shlex.quote(args.name)} nova0 ps`")
+
+    return Result(entry | {"user": login.user_name, "project": login.project_name}, print_text)

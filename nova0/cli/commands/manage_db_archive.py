@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from nova0.cli.commands import manage_db_purge
+from nova0.cli.output import Result
 
 JSON = True
 _BEGINS = b'{"table":'
@@ -27,7 +28,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     manage_db_purge.configure(parser)
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     import msgspec
 
     from nova0.cli.failure import Failure

@@ -7,6 +7,7 @@ Example:
 import argparse
 
 from nova0.cli import number
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -25,7 +26,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.store import offline
 
     every = "/v2.1/flavors/detail?is_public=None"
@@ -40,4 +41,4 @@ def run(args: argparse.Namespace) -> int:
             api.ask("DELETE", f"/v2.1/flavors/{rows[0]['id']}")
         else:
             rows = api.listed(every)
-    return offline.show(args, rows, "id", "name", "vcpus", "ram", "disk")
+    return offline.table(rows, "id", "name", "vcpus", "ram", "disk")

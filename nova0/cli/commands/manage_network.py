@@ -9,6 +9,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -20,7 +22,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.asking import confirm
     from nova0.cli.failure import Failure
     from nova0.cli.store import offline
@@ -46,20 +48,14 @@ def run(args: argparse.Namespace) -> int:
             api.ask("DELETE", f"{every}/{rows[0]['id']}")
         else:
             rows = api.listed(every)
-    return offline.show(args, rows, "id", "name", "project_id", "shared")
+    return offline.table(rows, "id", "name", "project_id", "shared")
 
 
-def _audit(args: argparse.Namespace) -> int:
-    from nova0.cli.output import say, show_json
+def _audit(args: argparse.Namespace) -> Result:
     from nova0.cli.store import offline
     from nova0.controller.db.sql.connection import DATABASE
     from nova0.controller.network.routing import audit
 
     with offline.store(args) as store:
         found = store.read(lambda: audit.faults(DATABASE.rows))
-    if args.json:
-        show_json(found)
-    else:
-        for line in found or ["no leaked or duplicate addresses"]:
-            say(line)
-    return 3 if found else 0
+    return Result(found, *(found or ["no leaked or duplicate addresses"]), code=3 if found else 0)

@@ -8,6 +8,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -17,7 +19,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.asking import confirm
     from nova0.cli.store import offline
 
@@ -31,4 +33,4 @@ def run(args: argparse.Namespace) -> int:
             api.ask("DELETE", f"{every}/{rows[0]['id']}")
         else:
             rows = api.listed(every)
-    return offline.show(args, rows, "id", "name", "domain_id", "enabled")
+    return offline.table(rows, "id", "name", "domain_id", "enabled")

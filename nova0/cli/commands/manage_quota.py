@@ -8,6 +8,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -16,7 +18,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("limits", nargs="*", metavar="NAME=N", help="quotas to set; -1 means no limit")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import project_quotas
     from nova0.cli.failure import Failure
     from nova0.cli.store import offline
@@ -37,4 +39,4 @@ def run(args: argparse.Namespace) -> int:
             raise
         quota = api.ask("GET", f"{compute}/detail")["quota_set"] | api.ask("GET", f"{volume}?usage=true")["quota_set"]
     rows = [{"name": name} | one for name, one in quota.items() if name != "id"]
-    return offline.show(args, rows, "name", "limit", "in_use")
+    return offline.table(rows, "name", "limit", "in_use")

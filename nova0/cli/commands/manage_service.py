@@ -8,6 +8,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -16,7 +18,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", nargs="?", metavar="NAME", help="host name")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.store import offline
 
     every = "/v2.1/os-services?binary=nova-compute"
@@ -26,4 +28,4 @@ def run(args: argparse.Namespace) -> int:
             api.ask("PUT", f"/v2.1/os-services/{service['id']}", {"status": f"{args.action}d"})
         rows = api.listed(every)
     keys = ("id", "host", "zone", "status", "forced_down")  # whether it is up, only a controller knows
-    return offline.show(args, [{key: row[key] for key in keys} for row in rows], *keys)
+    return offline.table([{key: row[key] for key in keys} for row in rows], *keys)

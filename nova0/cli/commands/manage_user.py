@@ -10,6 +10,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -20,7 +22,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     import secrets
     from pathlib import Path
 
@@ -33,7 +35,7 @@ def run(args: argparse.Namespace) -> int:
     every, password = "/identity/v3/users", secrets.token_urlsafe(18)
     with offline.api(args) as api:
         if args.action == "list":
-            return offline.show(args, api.listed(every), "id", "name", "domain_id", "enabled")
+            return offline.table(api.listed(every), "id", "name", "domain_id", "enabled")
         if args.action == "create":
             project = api.named("/identity/v3/projects", args.project, "project")["id"] if args.project else None
             made = {"name": offline.needed(args.name, "NAME"), "password": password, "default_project_id": project}
@@ -41,16 +43,16 @@ def run(args: argparse.Namespace) -> int:
             if project:
                 [role] = api.listed("/identity/v3/roles?name=member")
                 api.ask("PUT", f"/identity/v3/projects/{project}/users/{user['id']}/roles/{role['id']}")
-            return offline.show(args, [user | {"password": password}], "id", "name", "password")
+            return offline.table([user | {"password": password}], "id", "name", "password")
         user = api.named(every, args.name, "user")
         if args.action == "delete":
             confirm(f"Delete the user {user['name']} with its key pairs and credentials?", args.yes)
             api.ask("DELETE", f"{every}/{user['id']}")
-            return offline.show(args, [user], "id", "name")
+            return offline.table([user], "id", "name")
         options, is_ours = {"multi_factor_auth_rules": None}, user["domain_id"] == "default"
         kept = clouds.passwords(Path(CONF.state_path)).get(user["name"]) if is_ours else None
         spared = dict.fromkeys(("ignore_password_expiry",) if kept else (), True)  # no person could change it
         changed = {"password": kept or password, "enabled": True, "options": options | spared}
         changed |= {EXPIRES_AT: None} if user.get(EXPIRES_AT) else {}
         user = api.ask("PATCH", f"{every}/{user['id']}", {"user": changed})["user"]
-        return offline.show(args, [user | {"password": None if kept else password}], "id", "name", "password")
+        return offline.table([user | {"password": None if kept else password}], "id", "name", "password")

@@ -25,7 +25,7 @@ Example:
 import argparse
 from typing import Any
 
-from nova0.cli.output import Result, show_json
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -39,7 +39,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="with --drop-now: do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> Result | int:
+def run(args: argparse.Namespace) -> Result:
     from pathlib import Path
 
     from nova0.cli import asking
@@ -61,7 +61,7 @@ def run(args: argparse.Namespace) -> Result | int:
             changed = signer_rotation.rotate_root(
                 folder, root_key, Path(args.new_root_key), lambda trust: node.ask("root", 300.0, trust=trust)
             )
-            return _root_changed(args, changed)
+            return Result(changed, lambda: _print_new_root(changed))
         result = signer_rotation.rotate(
             folder,
             root_key,
@@ -87,11 +87,7 @@ def run(args: argparse.Namespace) -> Result | int:
     return Result(result, print_text)
 
 
-def _root_changed(args: argparse.Namespace, result: dict[str, Any]) -> int:
-
-    if args.json:
-        show_json(result)
-        return 0
+def _print_new_root(result: dict[str, Any]) -> None:
     since = "is now active" if result["changed"] else "is already active"
     reached = len(result["told"])
     known = reached + len(result["missing"])
@@ -108,4 +104,3 @@ def _root_changed(args: argparse.Namespace, result: dict[str, Any]) -> int:
         "old key was compromised, replace the signer as well: `nova0 mesh rotate --drop-now --root-key "
         f"{result['key_file']}`"
     )
-    return 0

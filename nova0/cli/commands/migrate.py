@@ -14,6 +14,7 @@ Example:
 import argparse
 from typing import TYPE_CHECKING, Any
 
+from nova0.cli.output import Result, say
 from nova0.cli.servers import server_names
 
 if TYPE_CHECKING:
@@ -46,7 +47,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result | int:
     from nova0.cli.failure import Failure
     from nova0.cli.operations import following, moving
     from nova0.cli.servers import host_dependencies
@@ -60,7 +61,7 @@ def run(args: argparse.Namespace) -> int:
     if args.abort or args.force_complete:
         moving.steer(cloud, server, args.abort)
         then = "is aborting its migration" if args.abort else "is being forced to complete its migration"
-        return following.tell(cloud, args, server, f"{then}: `nova0 ps --all`")
+        return following.result(cloud, args, server, f"{then}: `nova0 ps --all`")
     is_cold = args.cold or server["status"] == "SHUTOFF"
     if is_cold and args.no_wait:
         raise Failure(
@@ -73,7 +74,7 @@ def run(args: argparse.Namespace) -> int:
     host = moving.shown(cloud, server["id"])[moving.HOST]
     volumes = [one for one in parts if one["kind"] == "volume" and one["host"] != host]
     moved = [_move_volume(cloud, args, one, host) for one in volumes]
-    following.tell(cloud, args, server, f"is on {host}", host=host)
+    following.result(cloud, args, server, f"is on {host}", host=host).show(args.json)
     host_dependencies.warn(cloud, server["id"], is_moving=args.no_wait)
     return 0 if all(moved) else 1
 
@@ -82,7 +83,6 @@ def _move_volume(cloud: "Cloud", args: argparse.Namespace, volume: dict[str, Any
     """Migrate a volume to a host, print the result, and return whether it has succeeded."""
     from nova0.cli import terminal
     from nova0.cli.operations import moving
-    from nova0.cli.output import say
     from nova0.cli.volumes import migrating
 
     outcome = moving.attempt(volume, lambda: f"is in {migrating.pool_of(migrating.migrate(cloud, args, volume, host))}")

@@ -14,7 +14,7 @@ Example:
 
 import argparse
 
-from nova0.cli.output import Result, show_json
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -23,7 +23,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     pass
 
 
-def run(args: argparse.Namespace) -> Result | int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.failure import Failure
     from nova0.cli.machine import mesh_door, processes, settings
     from nova0.mesh.cluster.machine_key_rotation import WANTED
@@ -35,11 +35,8 @@ def run(args: argparse.Namespace) -> Result | int:
         if not is_member(folder):
             raise Failure(f"{folder}: this machine is not in a cluster, so it has no key to rotate")
         (folder / WANTED).touch(mode=0o600)
-        if args.json:
-            show_json({"at_next_start": True})
-        else:
-            print("nova0 is not running: the key will be rotated at the next start (`nova0 up`)")
-        return 0
+        line = "nova0 is not running: the key will be rotated at the next start (`nova0 up`)"
+        return Result({"at_next_start": True}, lambda: print(line))
     with mesh_door.local_node(args) as node:
         done = node.ask("rekey", 60.0)
     out = (

@@ -19,6 +19,9 @@ Example:
 """
 
 import argparse
+from typing import Any
+
+from nova0.cli.output import Result, age, say, show_table
 
 JSON = True
 MOST_ASKED = 50  # servers whose reason is asked for, each by a request
@@ -31,7 +34,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     source.add_argument("--updates", action="store_true", help="check the registry of each OCI container for an update")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.failure import NoCloud
 
     why = None
@@ -45,12 +48,11 @@ def run(args: argparse.Namespace) -> int:
     return own_guests.listed(args, why)
 
 
-def _servers(args: argparse.Namespace) -> int:
+def _servers(args: argparse.Namespace) -> Result:
     from nova0.cli import terminal
     from nova0.cli.cloud import cells
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.machine import settings
-    from nova0.cli.output import age, say, show_json, show_table
     from nova0.cli.servers import host_view, platforms, servers
     from nova0.controller.auth import expiry as times
 
@@ -100,22 +102,28 @@ def _servers(args: argparse.Namespace) -> int:
         rows[number]["reason"] = servers.reason(viewer, found[number]) or None
     for row in rows:
         row["reason"] = row["reason"] or "; ".join(troubles.get(row["id"], [])) or None
-    if args.json:
-        show_json(rows)
-        return 0
-    titles = ["NAME", "STATUS", *(["CELL"] if sites else []), "HOST", "HOST STATE", "ADDRESS", "AGE"]
+
+    def print_notes() -> None:
+        for line in platforms.emulation_notes(cloud, state_path) if found else ():
+            terminal.complain(terminal.cell(line))
+
+    return Result(rows, lambda: _print_servers(rows, has_cells=bool(sites), has_updates=args.updates), print_notes)
+
+
+def _print_servers(rows: list[dict[str, Any]], *, has_cells: bool, has_updates: bool) -> None:
+    titles = ["NAME", "STATUS", *(["CELL"] if has_cells else []), "HOST", "HOST STATE", "ADDRESS", "AGE"]
     show_table(
-        titles + ["UPDATE"] * args.updates,
+        titles + ["UPDATE"] * has_updates,
         [
             [
                 row["name"],
                 row["status"] + (f" ({row['task']})" if row["task"] else ""),
-                *([f"{row['cell']} ({row['cell_state']})" if row["cell"] else "-"] if sites else []),
+                *([f"{row['cell']} ({row['cell_state']})" if row["cell"] else "-"] if has_cells else []),
                 row["host"] or "-",
                 row["host_state"] or "-",
                 " ".join(row["addresses"]) or "-",
                 age(row["age_s"]),
-                *[row["update"] or "-"] * args.updates,
+                *[row["update"] or "-"] * has_updates,
             ]
             for row in rows
         ],
@@ -134,6 +142,3 @@ def _servers(args: argparse.Namespace) -> int:
     for host, lines in {row["host"]: row["host_troubles"] for row in rows}.items():
         for line in lines:
             say(f"host {host}: {line}")
-    for line in platforms.emulation_notes(cloud, state_path) if found else ():
-        terminal.complain(terminal.cell(line))
-    return 0

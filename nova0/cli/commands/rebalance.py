@@ -18,6 +18,7 @@ import argparse
 from typing import Any
 
 from nova0.cli import number
+from nova0.cli.output import Result, counted, say, show_table
 
 JSON = True
 
@@ -40,7 +41,6 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli import asking
     from nova0.cli.failure import Failure
     from nova0.cli.operations import moving
-    from nova0.cli.output import counted, say, show_json
     from nova0.cli.servers import host_dependencies
 
     cloud = moving.administrator(args)
@@ -61,16 +61,13 @@ def run(args: argparse.Namespace) -> int:
                 say(f"{server['name']} is on {move['destination']}")
             host_dependencies.warn(cloud, server["id"])
     finally:
-        if args.json:
-            show_json(plan)
+        Result(plan).show(args.json)  # After an error too, the JSON output says which servers have moved.
     if moves and not is_confirmed and not args.json:
         say("nothing was moved: confirm with `nova0 rebalance --yes`")
     return 0
 
 
 def _print_plan(plan: dict[str, Any]) -> None:
-    from nova0.cli.output import say, show_table
-
     def change(host: dict[str, Any], key: str) -> str:
         return " -> ".join(dict.fromkeys(f"{host[when][key]:.0f} %" for when in ("before", "after")))
 

@@ -11,6 +11,7 @@ Example:
 import argparse
 
 from nova0.cli import nouns
+from nova0.cli.output import Progress, Result
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -22,11 +23,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli import asking, terminal
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.operations import following
-    from nova0.cli.output import Progress
     from nova0.cli.servers import application_settings, applications, servers
     from nova0.deprecation import warn_user
 
@@ -48,4 +48,4 @@ def run(args: argparse.Namespace) -> int:
         warn_user(terminal.cell(f"{server['name']} already has this image: `nova0 update` pulls a newer one"))
     asking.confirm(f"All data on the disk of {server['name']} will be lost. Rebuild it?", args.yes)
     following.run(cloud, args, server, "rebuild", {"imageRef": image["id"]})
-    return following.tell(cloud, args, server, "is rebuilt")
+    return following.result(cloud, args, server, "is rebuilt")

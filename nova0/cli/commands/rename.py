@@ -7,6 +7,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -16,7 +18,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(no_wait=False)
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.operations import following
     from nova0.cli.servers import servers
@@ -26,4 +28,4 @@ def run(args: argparse.Namespace) -> int:
     if args.name != server["name"]:
         servers.refuse_taken(cloud, args.name)
     cloud.ask("PUT", "compute", f"/servers/{server['id']}", json={"server": {"name": args.name}})
-    return following.tell(cloud, args, server, f"is renamed to {args.name}", name=args.name)
+    return following.result(cloud, args, server, f"is renamed to {args.name}", name=args.name)

@@ -11,6 +11,7 @@ Example:
 import argparse
 
 from nova0.cli import nouns
+from nova0.cli.output import Result
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -21,7 +22,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--image", metavar="IMAGE", help="image to use (default: the server's image)")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.operations import following
     from nova0.cli.servers import servers
@@ -32,7 +33,7 @@ def run(args: argparse.Namespace) -> int:
     following.run(cloud, args, server, "rescue", {"rescue_image_ref": image["id"]})
     name = servers.typed(server["name"])
     way_in = "vnc" if image.get("disk_format") == "iso" else "ssh"
-    return following.tell(
+    return following.result(
         cloud,
         args,
         server,

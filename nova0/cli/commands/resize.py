@@ -12,6 +12,7 @@ Example:
 import argparse
 
 from nova0.cli import nouns
+from nova0.cli.output import Result
 from nova0.cli.servers import server_names, sizes
 
 JSON = True
@@ -28,7 +29,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     then.add_argument("--revert", action="store_true", help="revert the resize; data written since the resize is lost")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.operations import following
@@ -45,7 +46,7 @@ def run(args: argparse.Namespace) -> int:
     if args.revert:
         following.run(cloud, args, server, "revertResize")
         host_dependencies.warn(cloud, server["id"], is_moving=args.no_wait)
-        return following.tell(cloud, args, server, "is reverted to its previous flavor")
+        return following.result(cloud, args, server, "is reverted to its previous flavor")
     if given:
         current = details.with_flavor(cloud, server["id"])["flavor"]
         if current["extra_specs"] or current["ephemeral"] or current["swap"]:
@@ -65,4 +66,4 @@ def run(args: argparse.Namespace) -> int:
     then = (
         f": keep the change with `nova0 resize --confirm {servers.typed(server['name'])}`, or undo it with `--revert`"
     )
-    return following.tell(cloud, args, server, "is resized" + ("" if args.confirm else then))
+    return following.result(cloud, args, server, "is resized" + ("" if args.confirm else then))

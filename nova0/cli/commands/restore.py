@@ -20,6 +20,7 @@ Example:
 import argparse
 
 from nova0.cli.backups import options
+from nova0.cli.output import Result, say
 
 JSON = True
 
@@ -48,7 +49,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from pathlib import Path
 
     import msgspec
@@ -56,7 +57,6 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.backups.destinations import Opener
     from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
-    from nova0.cli.output import say, show_json
     from nova0.cli.store import data_files, restoring
     from nova0.controller.recovery import archive, discarded
 
@@ -88,28 +88,30 @@ def run(args: argparse.Namespace) -> int:
         backup=args.backup,
         revive_access=args.revive_access,
     )
-    if args.json:
-        done["discarded"] = msgspec.to_builtins(done["discarded"])
-        show_json(done | {"missing_data": [one.as_json() for one in done["missing_data"]]})
-        return 0
-    what = "keys and images" if args.keep_store else f"{done['rows']} rows"
-    print(f"restored {what} from the backup of {done['made']}")
-    if done["replaced_store"]:
-        print(f"the previous database was saved as {done['replaced_store']}")
-    if done["discarded"]:
-        say("these resources are newer than the backup, and only the previous database has them:")
-    for line in discarded.describe(done["discarded"]):
-        say(f"- {line}")
-    if done["revoked"]:
-        say("these changes were made after the backup and remain in effect (--revive-access undoes them too):")
-    for line in done["revoked"]:
-        say(f"- {line}")
-    for line in done["warnings"]:
-        say(f"warning: {line}")
-    for name in done["newer_objects"]:
-        say(f"S3 object {name} keeps its current content, because the backup does not have the earlier one")
-    data_files.show_missing(done["missing_data"])
-    for line in archive.left_out(done["images_elsewhere"]):
-        print(f"{line}; these images still work if that store has their data")
-    print(f"next: {', then '.join(done['next'])}")
-    return 0
+    missing_data = [one.as_json() for one in done["missing_data"]]
+
+    def print_text() -> None:
+        what = "keys and images" if args.keep_store else f"{done['rows']} rows"
+        print(f"restored {what} from the backup of {done['made']}")
+        if done["replaced_store"]:
+            print(f"the previous database was saved as {done['replaced_store']}")
+        if done["discarded"]:
+            say("these resources are newer than the backup, and only the previous database has them:")
+        for line in discarded.describe(done["discarded"]):
+            say(f"- {line}")
+        if done["revoked"]:
+            say("these changes were made after the backup and remain in effect (--revive-access undoes them too):")
+        for line in done["revoked"]:
+            say(f"- {line}")
+        for line in done["warnings"]:
+            say(f"warning: {line}")
+        for name in done["newer_objects"]:
+            say(f"S3 object {name} keeps its current content, because the backup does not have the earlier one")
+        data_files.show_missing(done["missing_data"])
+        for line in archive.left_out(done["images_elsewhere"]):
+            print(f"{line}; these images still work if that store has their data")
+        print(f"next: {', then '.join(done['next'])}")
+
+    return Result(
+        done | {"discarded": msgspec.to_builtins(done["discarded"]), "missing_data": missing_data}, print_text
+    )

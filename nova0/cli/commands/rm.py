@@ -10,6 +10,7 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
 from nova0.cli.servers.server_names import configure
 
 __all__ = ["JSON", "configure", "run"]
@@ -17,7 +18,7 @@ __all__ = ["JSON", "configure", "run"]
 JSON = True
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.servers import acting
 

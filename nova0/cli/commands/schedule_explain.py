@@ -21,6 +21,7 @@ import argparse
 from typing import Any
 
 from nova0.cli import nouns
+from nova0.cli.output import Result, show_table
 
 JSON = True
 
@@ -34,13 +35,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--hint", action="append", default=[], metavar="KEY=VALUE", help="scheduler hint (repeatable)")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     import os
 
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
-    from nova0.cli.output import show_json, show_table
 
     if bool(args.server) == bool(args.flavor):
         raise Failure("specify a server, or --flavor for a hypothetical one")
@@ -66,12 +66,14 @@ def run(args: argparse.Namespace) -> int:
         if value:
             body[name] = value
     shown = admin.post("nova0", "/schedule/explain", body)
-    if args.json:
-        show_json(shown)
-        return 0
+    is_placed = any(one["cell"] != "local" for one in (shown.get("cells") or {}).get("order", ()))
+    code = 0 if args.json or is_placed or shown["order"] else 1  # With --json, the result says that no host is left.
+    return Result(shown, lambda: _show_explanation(shown, is_placed=is_placed), code=code)
+
+
+def _show_explanation(shown: dict[str, Any], *, is_placed: bool) -> None:
     if shown.get("cells"):
         _show_cells(shown["cells"])
-    is_placed = any(one["cell"] != "local" for one in (shown.get("cells") or {}).get("order", ()))
     rows = [["(hosts)", shown["hosts"], ""]]
     rows += [[one["name"], one["left"], _some(one["removed"]) + _lack(one)] for one in shown["filters"]]
     show_table(["FILTER", "LEFT", "REJECTED"], rows)
@@ -79,7 +81,7 @@ def run(args: argparse.Namespace) -> int:
         print("\nno host is left" + (" in this cloud" if is_placed else ": No valid host was found"))
         if shown.get("remedy"):
             print(shown["remedy"])
-        return 0 if is_placed else 1
+        return
     names = sorted({name for host in shown["order"] for name in host["weights"]})
     names = [n for n in names if any(h["weights"].get(n, {}).get("weighted") for h in shown["order"])]
     print()
@@ -91,12 +93,9 @@ def run(args: argparse.Namespace) -> int:
         ],
         least=names[::-1],
     )
-    return 0
 
 
 def _show_cells(ranking: dict[str, Any]) -> None:
-    from nova0.cli.output import show_table
-
     left = ranking["sites"]
     rows = [["(sites)", left, ""]]
     for one in ranking["filters"]:

@@ -17,6 +17,7 @@ import argparse
 from typing import Any
 
 from nova0.cli import number
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -60,12 +61,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-
     from oslo_config import cfg
 
     from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
-    from nova0.cli.output import show_json
     from nova0.config import CONF
     from nova0.controller.scheduler import options, simulation
 
@@ -98,12 +97,13 @@ def run(args: argparse.Namespace) -> int:
     except (OSError, ValueError) as error:
         raise Failure(str(error)) from error
     summary = outcome.summary()
-    if args.json:
-        show_json(summary | {"servers": outcome.servers})
-    else:
+
+    def print_text() -> None:
         for name, value in summary.items():
             shown = ", ".join(f"{k} {v}" for k, v in value.items()) or "-" if isinstance(value, dict) else value
             print(f"{name.replace('_', ' '):24} {shown}")
+
+    Result(summary | {"servers": outcome.servers}, print_text).show(args.json)
     if args.png:
         _draw(outcome, args.png)
     return 0

@@ -12,6 +12,7 @@ Example:
 import argparse
 
 from nova0.cli.commands import launch
+from nova0.cli.output import Result
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -28,7 +29,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--restart", choices=launch.RESTART_POLICIES, help="new restart policy")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.operations import following
@@ -53,7 +54,7 @@ def run(args: argparse.Namespace) -> int:
     wanted = env | dict.fromkeys(args.unset_env or ())
     if all(old["env"].get(name) == value for name, value in wanted.items()) and old | changes == old:
         args.no_wait = False
-        return following.tell(cloud, args, server, "already has these settings", changed=False)
+        return following.result(cloud, args, server, "already has these settings", changed=False)
     following.follow(cloud, args, server, ("PATCH", "nova0", path), {"application": changes | {"env": wanted}})
     then = "was restarted" if server["status"] == "ACTIVE" else "is stopped"
-    return following.tell(cloud, args, server, f"has the new settings, and {then}", changed=True)
+    return following.result(cloud, args, server, f"has the new settings, and {then}", changed=True)

@@ -10,6 +10,7 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -29,7 +30,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--read-only", action="store_true", help="do not let the server write to the directory")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.operations import following
     from nova0.cli.servers import servers, shares
@@ -41,4 +42,4 @@ def run(args: argparse.Namespace) -> int:
     attached = [
         shares.describe(one) for one in shares.of_server(cloud, server) if args.name in (one["id"], one["name"])
     ]
-    return following.tell(cloud, args, server, f"has the share {''.join(attached)}")
+    return following.result(cloud, args, server, f"has the share {''.join(attached)}")

@@ -7,6 +7,7 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -18,7 +19,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--restart", action="store_true", help="restart the server if it is running")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from urllib.parse import quote
 
     from nova0.cli.cloud.cloud import Cloud
@@ -29,4 +30,4 @@ def run(args: argparse.Namespace) -> int:
     server = servers.find(cloud, args.server)
     path = f"/servers/{server['id']}/shares/{quote(args.name, safe='')}?restart={str(args.restart).lower()}"
     following.follow(cloud, args, server, ("DELETE", "nova0", path), None)
-    return following.tell(cloud, args, server, f"no longer has the share {args.name}")
+    return following.result(cloud, args, server, f"no longer has the share {args.name}")

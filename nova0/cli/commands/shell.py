@@ -10,6 +10,7 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -20,12 +21,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     server_names.configure_login(parser)
 
 
-def run(args: argparse.Namespace) -> int:
-    from nova0.cli.output import show_json
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.servers import secure_shell
 
     command = secure_shell.command_line(args, args.name, prefers_ssh=args.json)
     if not args.json:
         secure_shell.become(command)
-    show_json({"command": command})
-    return 0
+    return Result({"command": command})

@@ -7,6 +7,7 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -16,7 +17,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     server_names.configure_one(parser)
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.operations import following
     from nova0.cli.servers import servers
@@ -24,6 +25,6 @@ def run(args: argparse.Namespace) -> int:
     cloud = Cloud.of(args)
     server = servers.find(cloud, args.server)
     following.run(cloud, args, server, "shelve")
-    return following.tell(
+    return following.result(
         cloud, args, server, f"is shelved: `nova0 unshelve {servers.typed(server['name'])}` brings it back"
     )

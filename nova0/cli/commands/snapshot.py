@@ -10,6 +10,7 @@ Example:
 import argparse
 import time
 
+from nova0.cli.output import Result
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -22,7 +23,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.operations import following
     from nova0.cli.servers import adding_images, servers
@@ -32,4 +33,4 @@ def run(args: argparse.Namespace) -> int:
     name = args.name or f"{server['name'][:200]}-{time.strftime('%Y%m%d-%H%M%S')}"
     adding_images.refuse_taken(cloud, name)
     made = following.run(cloud, args, server, "createImage", {"name": name})
-    return following.tell(cloud, args, server, f"has a snapshot: nova0 launch {servers.typed(name)}", **made)
+    return following.result(cloud, args, server, f"has a snapshot: nova0 launch {servers.typed(name)}", **made)

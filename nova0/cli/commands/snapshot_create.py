@@ -10,6 +10,7 @@ Example:
 import argparse
 import time
 
+from nova0.cli.output import Result, counted
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -21,10 +22,9 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--volumes", action="store_true", help="include the attached volumes, at the same instant")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.operations import following
-    from nova0.cli.output import counted
     from nova0.cli.servers import servers, snapshots
 
     cloud = Cloud.of(args)
@@ -36,4 +36,4 @@ def run(args: argparse.Namespace) -> int:
     if omitted := snapshots.omitted_volumes(server, made["volumes"]):
         why = "read-only" if args.volumes else "see --volumes"
         outcome += f"\nthe snapshot does not include {counted(len(omitted), 'attached volume')} ({why})"
-    return following.tell(cloud, args, server, outcome, snapshot=name, omitted_volumes=omitted)
+    return following.result(cloud, args, server, outcome, snapshot=name, omitted_volumes=omitted)

@@ -10,6 +10,7 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, counted
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -25,11 +26,10 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli import asking
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.operations import following
-    from nova0.cli.output import counted
     from nova0.cli.servers import servers, snapshots
 
     cloud = Cloud.of(args)
@@ -54,4 +54,4 @@ def run(args: argparse.Namespace) -> int:
             "\nthe snapshot is from an earlier release and lacks the user data, so the server keeps its current user "
             "data, such as a container's environment and command"
         )
-    return following.tell(cloud, args, server, outcome, snapshot=snapshot["name"])
+    return following.result(cloud, args, server, outcome, snapshot=snapshot["name"])

@@ -7,6 +7,7 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -17,7 +18,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NAME", help="snapshot name")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.operations import following
     from nova0.cli.servers import servers, snapshots
@@ -26,6 +27,6 @@ def run(args: argparse.Namespace) -> int:
     server = servers.find(cloud, args.server)
     snapshot = snapshots.find(cloud, server, args.name)
     following.follow(cloud, args, server, ("DELETE", "nova0", f"{snapshots.path(server)}/{snapshot['id']}"), None)
-    return following.tell(
+    return following.result(
         cloud, args, server, f"no longer has the snapshot {snapshot['name']}", snapshot=snapshot["name"]
     )

@@ -35,7 +35,7 @@ def configure_target(parser: argparse.ArgumentParser) -> None:
     target.add_argument("--own-project", metavar="CLASS", help="class in which each member has a project CLASS-USER")
 
 
-def run(args: argparse.Namespace) -> Result | int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import providers
     from nova0.cli.failure import Failure
 

@@ -9,6 +9,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result, counted
+
 JSON = True
 
 
@@ -16,19 +18,16 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", metavar="NAME", help="name of the provider")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import providers
     from nova0.cli.failure import Failure
-    from nova0.cli.output import counted, say, show_json
 
     admin, path = providers.administrator(args), providers.path(args.name)
     found = admin.ask("POST", "identity", f"{path}/check", within_s=providers.CHECK_TIMEOUT_S).json()["provider"]
-    if args.json:
-        show_json(found)
     if found["error"]:
+        Result(found).show(args.json)
         raise Failure(f"the check of {args.name} failed: {found['error']}")
-    if not args.json:
-        say(f"provider {args.name} is ok: {found['active_users']} of {found['users']} users are active")
-        if count := found["unchecked_users"]:
-            say(f"{counted(count, 'active user')} cannot be checked: see `nova0 sso users {args.name}`")
-    return 0
+    lines = [f"provider {args.name} is ok: {found['active_users']} of {found['users']} users are active"]
+    if count := found["unchecked_users"]:
+        lines.append(f"{counted(count, 'active user')} cannot be checked: see `nova0 sso users {args.name}`")
+    return Result(found, *lines)

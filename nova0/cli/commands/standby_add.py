@@ -10,6 +10,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 WAIT_S = 30.0
 
@@ -18,7 +20,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("host", metavar="HOST", help="name of the machine that keeps the copy")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     import time
 
     from nova0.cli.cluster import controllers
@@ -32,4 +34,4 @@ def run(args: argparse.Namespace) -> int:
         if standby.error or standby.age_s is not None:
             break
         time.sleep(0.1)
-    return standby_status.show(args, may_lag=True)
+    return standby_status.status_of(args, may_lag=True)

@@ -12,6 +12,7 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
 from nova0.cli.servers.server_names import configure
 
 __all__ = ["JSON", "configure", "run"]
@@ -19,7 +20,7 @@ __all__ = ["JSON", "configure", "run"]
 JSON = True
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cluster import own_guests
     from nova0.cli.servers import acting
 

@@ -18,6 +18,8 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -29,12 +31,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cluster import controllers
     from nova0.cli.machine import mesh_door, settings
     from nova0.cli.store import accepting
 
     controllers.require_leader(args, settings.state_path(args))
     with mesh_door.local_node(args, ("controller",)) as node:
-        accepting.accept(node, args, settings.state_path(args))
-    return 0
+        return accepting.accept(node, args, settings.state_path(args))

@@ -20,6 +20,7 @@ from typing import Any
 
 from nova0.cli import number
 from nova0.cli.failure import Failure
+from nova0.cli.output import Result
 
 _SETTINGS = "names agree_tos email directory ca_file eab_key_id eab_key_file http_port dns_hook hook_timeout force"
 
@@ -43,7 +44,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     add("--off", action="store_true", help="stop using and renewing the ACME certificate")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cluster import tls
 
     if args.off and any(getattr(args, name) for name in _SETTINGS.split()):

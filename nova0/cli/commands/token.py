@@ -16,6 +16,7 @@ Example:
 import argparse
 
 from nova0.cli import number
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -57,14 +58,13 @@ def seconds(text: str) -> float:
     raise Failure(f"--expires {text}: give a number and s, m, h or d, like 1h", code=2)
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     import sys
 
     from nova0.cli.cluster import controllers, joining_token, membership
     from nova0.cli.failure import Failure
     from nova0.cli.machine import processes, settings
     from nova0.cli.machine import role as roles
-    from nova0.cli.output import show_json
     from nova0.mesh.trust import names
 
     if args.host is not None and (why := names.fault(args.host)):
@@ -86,10 +86,10 @@ def run(args: argparse.Namespace) -> int:
     facts = processes.facts(settings.state_path(args), "controller") or {}
     if facts.get("alone"):
         print("nova0: this machine has only a loopback address, so other machines cannot reach it", file=sys.stderr)
-    if args.json:
-        about = {"uses": args.uses, "expires_in_s": lifetime_s, "role": args.role, "host": args.host}
-        show_json({"token": token, **about, "topics": args.topic})
-    else:
+    about = {"uses": args.uses, "expires_in_s": lifetime_s, "role": args.role, "host": args.host}
+
+    def print_text() -> None:
         role = roles.load(settings.state_path(args))
         print(joining_token.line(token, fake=args.role != "member" and role is not None and role.is_simulated()))
-    return 0
+
+    return Result({"token": token, **about, "topics": args.topic}, print_text)

@@ -10,6 +10,7 @@ Example:
 
 import argparse
 
+from nova0.cli.output import Result
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -20,7 +21,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--zone", help="availability zone or cell to move the server to")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.operations import following
     from nova0.cli.servers import host_dependencies, servers
@@ -29,4 +30,4 @@ def run(args: argparse.Namespace) -> int:
     server = servers.find(cloud, args.server)
     following.run(cloud, args, server, "unshelve", {"availability_zone": args.zone} if args.zone else None)
     host_dependencies.warn(cloud, server["id"], is_moving=args.no_wait)
-    return following.tell(cloud, args, server, "is unshelved")
+    return following.result(cloud, args, server, "is unshelved")

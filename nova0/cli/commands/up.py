@@ -24,6 +24,7 @@ import argparse
 
 from nova0.cli import machine_status, number
 from nova0.cli.failure import Failure
+from nova0.cli.output import Result
 
 
 def _host_count(text: str) -> int:
@@ -89,7 +90,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result | int:
     if args.ephemeral:
         from nova0.cli.ephemeral import up
 

@@ -21,7 +21,7 @@ import argparse
 from typing import TYPE_CHECKING, Any
 
 from nova0.cli import nouns, number
-from nova0.cli.output import Progress, Result, say, show_json
+from nova0.cli.output import Progress, Result, say
 
 if TYPE_CHECKING:
     from nova0.cli.cloud.cloud import Cloud
@@ -84,16 +84,19 @@ def run(args: argparse.Namespace) -> Result | int:
     outcome = next((one["outcome"] for one in results if one["kind"] == "server"), "unchanged")
     snapshot = next((one for one in results if one["outcome"] == "created"), None)
     deleted = [{key: one[key] for key in ("kind", "id", "name")} for one in results if one["outcome"] == "deleted"]
-    if args.json:
-        show_json(shown | {"outcome": outcome, "snapshot": snapshot and snapshot["name"], "deleted": deleted})
-    elif outcome == "current":
-        say(f"{name} is up to date: it runs {version}")
-    elif snapshot and not operation["error"]:
-        say(f"{name} is updated to {version}{'' if server['status'] == 'ACTIVE' else ', and is still stopped'}")
-        say(f"to go back, run `nova0 snapshot restore {servers.typed(name)} {snapshot['name']}`")
-        for one in results:
-            if one["outcome"] in ("deleted", "kept"):
-                say(f"{one['outcome']} the old {one['kind']} {one['name']}{one['error'] and ': '}{one['error']}")
+
+    def print_text() -> None:
+        if outcome == "current":
+            say(f"{name} is up to date: it runs {version}")
+        elif snapshot and not operation["error"]:
+            say(f"{name} is updated to {version}{'' if server['status'] == 'ACTIVE' else ', and is still stopped'}")
+            say(f"to go back, run `nova0 snapshot restore {servers.typed(name)} {snapshot['name']}`")
+            for one in results:
+                if one["outcome"] in ("deleted", "kept"):
+                    say(f"{one['outcome']} the old {one['kind']} {one['name']}{one['error'] and ': '}{one['error']}")
+
+    shown |= {"outcome": outcome, "snapshot": snapshot and snapshot["name"], "deleted": deleted}
+    Result(shown, print_text).show(args.json)
     if snapshot and outcome == "crashed":
         raise Failure(_offer_rollback(cloud, args, server, snapshot, operation["error"]))
     if outcome == "rolled back":

@@ -12,6 +12,7 @@ Example:
 import argparse
 
 from nova0.cli import nouns
+from nova0.cli.output import Result
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -26,7 +27,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.operations import following
@@ -52,4 +53,4 @@ def run(args: argparse.Namespace) -> int:
         path = args.path.removesuffix(":nocopy") if args.path else device.replace("/dev/", "/mnt/")
         outcome = f"has {volumes.name_of(volume)} mounted on {path}"
     host_dependencies.warn(cloud, server["id"])
-    return following.tell(cloud, args, server, outcome, volume_id=volume["id"], device=device)
+    return following.result(cloud, args, server, outcome, volume_id=volume["id"], device=device)

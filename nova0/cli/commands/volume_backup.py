@@ -9,6 +9,7 @@ import argparse
 import time
 
 from nova0.cli import nouns
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -24,7 +25,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.servers import servers
     from nova0.cli.volumes import volumes
@@ -36,8 +37,7 @@ def run(args: argparse.Namespace) -> int:
     if args.snapshot:
         wanted["snapshot_id"] = nouns.SNAPSHOT.find(cloud, args.snapshot, volume_id=volume["id"])["id"]
     made = volumes.follow(cloud, args, ("POST", "/backups"), {"backup": wanted}, kind="backup")
-    return volumes.tell(
-        args,
+    return Result(
         made,
         f"created backup {name} of {args.volume}: restore it with `nova0 volume restore {servers.typed(name)}`",
     )

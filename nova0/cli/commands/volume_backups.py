@@ -22,18 +22,18 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> Result | int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.asking import confirm
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.servers import host_view
-    from nova0.cli.volumes.volumes import SERVICE, name_of, tell
+    from nova0.cli.volumes.volumes import SERVICE, name_of
 
     cloud = Cloud.of(args)
     if args.rm:
         id = nouns.BACKUP.find(cloud, args.rm)["id"]
         confirm(f"Delete the backup {args.rm}?", args.yes)
         cloud.delete(SERVICE, f"/backups/{id}")
-        return tell(args, {"id": id, "status": "deleted"}, f"backup {args.rm} is deleted")
+        return Result({"id": id, "status": "deleted"}, f"backup {args.rm} is deleted")
     only = {"volume_id": nouns.VOLUME.find(cloud, args.volume)["id"]} if args.volume else {}
     found = list(cloud.pages(SERVICE, "/backups/detail", "backups", **only))
 

@@ -8,6 +8,7 @@ Example:
 import argparse
 
 from nova0.cli import nouns
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -26,7 +27,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.servers import details, servers
@@ -57,4 +58,4 @@ def run(args: argparse.Namespace) -> int:
         body["OS-SCH-HNT:scheduler_hints"] = {"local_to_instance": server["id"]}
     made = volumes.follow(cloud, args, ("POST", "/volumes"), body)
     attach = f"nova0 volume attach {servers.typed(args.name)} {servers.typed(args.server or 'SERVER')}"
-    return volumes.tell(args, made, f"created volume {args.name} ({made.get('size')} GiB): attach it with `{attach}`")
+    return Result(made, f"created volume {args.name} ({made.get('size')} GiB): attach it with `{attach}`")

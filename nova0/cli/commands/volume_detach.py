@@ -10,6 +10,7 @@ Example:
 import argparse
 
 from nova0.cli import nouns
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -25,7 +26,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--no-wait", action="store_true", help="return as soon as the API accepts the request")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.operations import following
@@ -44,4 +45,4 @@ def run(args: argparse.Namespace) -> int:
     server = servers.find(cloud, args.server or ids[0])
     call = ("DELETE", "compute", f"/servers/{server['id']}/os-volume_attachments/{volume['id']}")
     following.follow(cloud, args, server, call, None, last_step="finish")
-    return following.tell(cloud, args, server, f"no longer has {name} attached", volume_id=volume["id"])
+    return following.result(cloud, args, server, f"no longer has {name} attached", volume_id=volume["id"])

@@ -8,6 +8,7 @@ Example:
 import argparse
 
 from nova0.cli import nouns
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -17,11 +18,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("size", type=int, metavar="GIB", help="new size in GiB")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.volumes import volumes
 
     cloud = Cloud.of(args)
     id = nouns.VOLUME.find(cloud, args.volume)["id"]
     now = volumes.follow(cloud, args, ("POST", f"/volumes/{id}/action"), {"os-extend": {"new_size": args.size}}, id)
-    return volumes.tell(args, now, f"{args.volume} is extended to {args.size} GiB")
+    return Result(now, f"{args.volume} is extended to {args.size} GiB")

@@ -10,6 +10,7 @@ Example:
 import argparse
 
 from nova0.cli import nouns
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -23,7 +24,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--bootable", action="store_true", help="allow servers to boot from the volume")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.operations import moving
@@ -44,4 +45,4 @@ def run(args: argparse.Namespace) -> int:
             volumes.follow(cloud, args, ("DELETE", f"/volumes/{id}"), None, id)
         raise
     attach = f"nova0 volume attach {servers.typed(args.name)} SERVER"
-    return volumes.tell(args, made, f"created volume {args.name} ({made.get('size')} GiB): attach it with `{attach}`")
+    return Result(made, f"created volume {args.name} ({made.get('size')} GiB): attach it with `{attach}`")

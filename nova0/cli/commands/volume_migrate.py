@@ -10,6 +10,7 @@ Example:
 import argparse
 
 from nova0.cli import nouns
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -21,12 +22,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.operations import moving
     from nova0.cli.servers import host_dependencies
-    from nova0.cli.volumes import migrating, volumes
+    from nova0.cli.volumes import migrating
 
     cloud = moving.administrator(args)
     now = migrating.migrate(cloud, args, nouns.VOLUME.find(cloud, args.volume, all_tenants="true"), args.to)
     host_dependencies.warn(cloud, about=[now["id"]])
-    return volumes.tell(args, now, f"{args.volume} is in {migrating.pool_of(now)}")
+    return Result(now, f"{args.volume} is in {migrating.pool_of(now)}")

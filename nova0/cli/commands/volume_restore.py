@@ -9,6 +9,7 @@ Example:
 import argparse
 
 from nova0.cli import nouns
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -22,7 +23,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.asking import confirm
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
@@ -43,4 +44,4 @@ def run(args: argparse.Namespace) -> int:
         volumes.refuse_taken(cloud, name)
         wanted = {"name": name, "backup_id": backup["id"], "volume_type": args.type}
         now = volumes.follow(cloud, args, ("POST", "/volumes"), {"volume": wanted})
-    return volumes.tell(args, now, f"restored backup {args.backup} to {name}")
+    return Result(now, f"restored backup {args.backup} to {name}")

@@ -9,6 +9,7 @@ Example:
 import argparse
 
 from nova0.cli import nouns
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -18,7 +19,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.asking import confirm
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
@@ -35,4 +36,4 @@ def run(args: argparse.Namespace) -> int:
         body["revert"]["nova0:keep_size"] = True
     confirm(f"Discard all changes to {args.volume} since {name}?", args.yes)
     now = volumes.follow(cloud, args, ("POST", f"/volumes/{id}/action"), body, id)
-    return volumes.tell(args, now, f"{args.volume} is reverted to {name}")
+    return Result(now, f"{args.volume} is reverted to {name}")

@@ -9,6 +9,7 @@ import argparse
 import time
 
 from nova0.cli import nouns
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -20,7 +21,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.volumes import volumes
 
@@ -29,4 +30,4 @@ def run(args: argparse.Namespace) -> int:
     name = args.name or f"{volumes.name_of(volume)[:200]}-{time.strftime('%Y%m%d-%H%M%S')}"
     body = {"snapshot": {"volume_id": volume["id"], "name": name}}
     made = volumes.follow(cloud, args, ("POST", "/snapshots"), body, kind="snapshot")
-    return volumes.tell(args, made, f"created snapshot {name} of {args.volume}")
+    return Result(made, f"created snapshot {name} of {args.volume}")

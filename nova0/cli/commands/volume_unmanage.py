@@ -10,6 +10,7 @@ Example:
 import argparse
 
 from nova0.cli import nouns
+from nova0.cli.output import Result
 
 JSON = True
 
@@ -18,7 +19,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("volume", metavar="VOLUME", help="name or ID of a volume in any project")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.operations import moving
     from nova0.cli.volumes import volumes
 
@@ -27,4 +28,4 @@ def run(args: argparse.Namespace) -> int:
     answer = cloud.ask("POST", volumes.SERVICE, f"/volumes/{id}/action", json={"os-unmanage": None})
     quiet = argparse.Namespace(json=True)  # The status "deleting" would suggest that the data is deleted.
     volumes.outcome(cloud, quiet, answer, id, all_tenants="true")
-    return volumes.tell(args, {"unmanaged": id}, f"{args.volume} is no longer a volume; its data remains on the NAS")
+    return Result({"unmanaged": id}, f"{args.volume} is no longer a volume; its data remains on the NAS")

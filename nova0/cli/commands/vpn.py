@@ -14,7 +14,7 @@ Example:
 import argparse
 from typing import Any
 
-from nova0.cli.output import Result, say, show_json, show_table
+from nova0.cli.output import Result, Rows, say
 
 JSON = True
 
@@ -48,7 +48,7 @@ def configure_client(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> Result | int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import vpns
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
@@ -58,16 +58,12 @@ def run(args: argparse.Namespace) -> Result | int:
     project = vpns.Project(Cloud.of(args), args.project, args.network)
     if args.list:
         found = project.servers()
-        if args.json:
-            show_json(found)
-        elif found:
-            rows = [
-                [" ".join(vpn["routes"]), vpns.endpoint(vpn), vpn["status"], _names(vpn), vpn["error"]] for vpn in found
-            ]
-            show_table(["ROUTES", "ENDPOINT", "STATUS", "CLIENTS", "ERROR"], rows, below="ERROR")
-        else:
-            say("the project has no VPN: create one with `nova0 vpn`")
-        return 0
+        if not found:
+            return Result(found, "the project has no VPN: create one with `nova0 vpn`")
+        rows = [
+            [" ".join(vpn["routes"]), vpns.endpoint(vpn), vpn["status"], _names(vpn), vpn["error"]] for vpn in found
+        ]
+        return Result(found, Rows(["ROUTES", "ENDPOINT", "STATUS", "CLIENTS", "ERROR"], rows, below="ERROR"))
     if args.revoke is not None:
         result, line = project.revoke(args.revoke), f"{args.revoke} is revoked"
     elif args.delete:

@@ -8,7 +8,7 @@ from typing import Any
 
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
-from nova0.cli.output import Progress, show_json
+from nova0.cli.output import Progress, Result
 from nova0.cli.servers import host_view, servers
 
 _WITH_EVENTS = {"OpenStack-API-Version": "compute 2.84"}
@@ -67,13 +67,8 @@ def show_step(progress: Progress, events: list[dict[str, Any]], percent: int) ->
         progress.stage(step.replace("_", " "), f"{percent} %" if 0 < percent < 100 and not is_stale else "")
 
 
-def tell(cloud: Cloud, args: argparse.Namespace, server: dict[str, Any], outcome: str, **more: Any) -> int:
-    """Say what came of it. The exit code."""
-    if args.json:
-        status = cloud.get("compute", f"/servers/{server['id']}")["server"]["status"]
-        show_json({"id": server["id"], "name": server["name"], "status": status, **more})
-    elif args.no_wait:
-        print(f"{server['name']}: request accepted; see `nova0 ps`")
-    else:
-        print(server["name"], outcome)
-    return 0
+def result(cloud: Cloud, args: argparse.Namespace, server: dict[str, Any], outcome: str, **more: Any) -> Result:
+    """Return the result of an operation on a server. The server's status is requested only for --json."""
+    status = cloud.get("compute", f"/servers/{server['id']}")["server"]["status"] if args.json else None
+    line = f"{server['name']}: request accepted; see `nova0 ps`" if args.no_wait else f"{server['name']} {outcome}"
+    return Result({"id": server["id"], "name": server["name"], "status": status, **more}, lambda: print(line))

@@ -12,7 +12,7 @@ from nova0.cli import near, nouns, terminal
 from nova0.cli.cloud.cloud import Cloud, NotFound
 from nova0.cli.failure import Failure
 from nova0.cli.operations import following
-from nova0.cli.output import show_json
+from nova0.cli.output import Result
 from nova0.cli.servers.acting import Outcome, Server
 
 HOST = "OS-EXT-SRV-ATTR:host"
@@ -89,8 +89,8 @@ def attempt(server: Server, move: Callable[[], str]) -> Outcome:
         return Outcome(server["name"], server["id"], error=failure.message)
 
 
-def report(args: argparse.Namespace, outcomes: Iterator[Outcome]) -> list[Outcome]:
-    """Say each as it comes; returns those that failed."""
+def report(args: argparse.Namespace, outcomes: Iterator[Outcome]) -> Result:
+    """Print each outcome when it arrives, except with --json. The exit code is 1 if any of them has failed."""
     ended = []
     for outcome in outcomes:
         ended.append(outcome)
@@ -100,6 +100,4 @@ def report(args: argparse.Namespace, outcomes: Iterator[Outcome]) -> list[Outcom
             )
         elif not args.json:
             print(outcome.name, outcome.text, flush=True)
-    if args.json:
-        show_json([asdict(outcome) for outcome in ended])
-    return [outcome for outcome in ended if outcome.error]
+    return Result([asdict(outcome) for outcome in ended], code=1 if any(outcome.error for outcome in ended) else 0)

@@ -14,7 +14,7 @@ from typing import Any
 from nova0.cli import terminal
 from nova0.cli.cloud.cloud import Cloud, NotFound
 from nova0.cli.failure import Failure, NoCloud
-from nova0.cli.output import Passing, show_json
+from nova0.cli.output import Passing, Result
 from nova0.cli.servers import servers
 
 WITHIN_S = 300.0  # a guest that is asked to shut down has 60 s of these
@@ -198,8 +198,8 @@ def _until(cloud: Cloud, status: str, said: str) -> Callable[[Server], str]:
     return ended
 
 
-def tell(outcomes: Iterator[Outcome], doing: str, as_json: bool) -> int:
-    """Say each as it comes; the exit code: 1 when one was not done. Raises Failure when interrupted."""
+def tell(outcomes: Iterator[Outcome], doing: str, as_json: bool) -> Result:
+    """Print each outcome when it arrives, unless `as_json` is set. Raise Failure when interrupted."""
     passing, ended = Passing(quiet=as_json), []
     passing.draw(doing)
     try:
@@ -216,9 +216,7 @@ def tell(outcomes: Iterator[Outcome], doing: str, as_json: bool) -> int:
         raise Failure("interrupted: the operation continues in the background; see `nova0 ps`", code=130) from None
     finally:
         passing.clear()
-    if as_json:
-        show_json([asdict(outcome) for outcome in ended])
-    return 1 if any(outcome.error for outcome in ended) else 0
+    return Result([asdict(outcome) for outcome in ended], code=1 if any(outcome.error for outcome in ended) else 0)
 
 
 def _named(outcome: Outcome) -> str:

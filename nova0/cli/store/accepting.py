@@ -13,7 +13,7 @@ import msgspec
 from nova0.cli import asking
 from nova0.cli.backups.client import Client
 from nova0.cli.failure import Failure
-from nova0.cli.output import say, show_json, show_table
+from nova0.cli.output import Result, say, show_table
 from nova0.cli.store import data_files
 from nova0.mesh.errors import UnknownMethod
 from nova0.objects.recovery import Difference
@@ -28,8 +28,8 @@ HINTS = {
 }
 
 
-def accept(node: Any, args: argparse.Namespace, state_path: Path) -> None:
-    """Update the store before the hosts start to obey it, and print the result."""
+def accept(node: Any, args: argparse.Namespace, state_path: Path) -> Result:
+    """Update the store before the hosts start to obey it, and return the result."""
     client, adopt, choose, discard = Client(node), args.adopt, args.choose or [], args.discard or []
     if args.dry_run and discard:
         raise Failure("--dry-run cannot be combined with --discard", code=2)
@@ -38,14 +38,14 @@ def accept(node: Any, args: argparse.Namespace, state_path: Path) -> None:
     asks = not (args.yes or args.json) and sys.stdin.isatty() and sys.stdout.isatty()
     if args.dry_run or asks:
         found = client.ask("recovery.compare", list[Difference], apply=False, choose=choose)
-        if args.json:
-            show_json({"differences": msgspec.to_builtins(found)} | missing_data)
-            return
-        _show(found)
         if args.dry_run:
-            _show_hints(found)
-            data_files.show_missing(lost)
-            return
+            return Result(
+                {"differences": msgspec.to_builtins(found)} | missing_data,
+                lambda: _show(found),
+                lambda: _show_hints(found),
+                lambda: data_files.show_missing(lost),
+            )
+        _show(found)
         if found:
             asking.confirm("Update the database to match the hosts, and accept it?", False)
         if not adopt and any(one.state == "new" for one in found):
@@ -59,21 +59,24 @@ def accept(node: Any, args: argparse.Namespace, state_path: Path) -> None:
         resumed = node.ask("backups.resume", 60.0)
     for copy in discard:
         client.ask("recovery.discard", copy=copy)
-    if args.json:
-        show_json(answer | {"differences": msgspec.to_builtins(found), "discarded": discard} | missing_data)
-        return
-    if found or not asks:
-        _show(found)
-    for copy in discard:
-        say(f"deleted {copy}")
-    takes = f"accepted database {answer['store_id'][:8]}, epoch {answer['epoch']}"
-    rows = [[name, takes] for name in answer["taken"]]
-    rows += [[name, f"unreachable, will be notified later: {why}"] for name, why in answer["missing"].items()]
-    show_table(["NODE", "RESULT"], rows, empty=f"no other node is known; database {answer['store_id'][:8]} is accepted")
-    if resumed:
-        say("the backup plans of the cloud are no longer paused")
-    _show_hints([one for one in found if set(discard).isdisjoint(one.copies)])
-    data_files.show_missing(lost)
+
+    def print_text() -> None:
+        if found or not asks:
+            _show(found)
+        for copy in discard:
+            say(f"deleted {copy}")
+        takes = f"accepted database {answer['store_id'][:8]}, epoch {answer['epoch']}"
+        rows = [[name, takes] for name in answer["taken"]]
+        rows += [[name, f"unreachable, will be notified later: {why}"] for name, why in answer["missing"].items()]
+        show_table(
+            ["NODE", "RESULT"], rows, empty=f"no other node is known; database {answer['store_id'][:8]} is accepted"
+        )
+        if resumed:
+            say("the backup plans of the cloud are no longer paused")
+        _show_hints([one for one in found if set(discard).isdisjoint(one.copies)])
+        data_files.show_missing(lost)
+
+    return Result(answer | {"differences": msgspec.to_builtins(found), "discarded": discard} | missing_data, print_text)
 
 
 def _show(found: list[Difference]) -> None:

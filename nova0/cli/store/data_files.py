@@ -12,7 +12,7 @@ from nova0.cli import asking
 from nova0.cli.cluster import controllers
 from nova0.cli.failure import Failure
 from nova0.cli.machine import settings
-from nova0.cli.output import counted, say, show_json
+from nova0.cli.output import Result, counted, say
 from nova0.cli.store import access
 from nova0.controller.data_files import audit
 from nova0.controller.data_files.audit import Missing
@@ -57,7 +57,7 @@ def describe_unreferenced(sizes: dict[str, int]) -> str:
     return f"{counted(len(sizes), 'data file')} ({sum(sizes.values()) / 1e6:.1f} MB) that the database does not name"
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     state_path = settings.state_path(args)
     lost, spare = missing(state_path), unreferenced(state_path)
     objects = [one for one in lost if one.index.deletes_lost and args.delete_lost_objects]
@@ -73,20 +73,21 @@ def run(args: argparse.Namespace) -> int:
         for name in files:
             (state_path / name).unlink(missing_ok=True)
         lost, spare = missing(state_path), unreferenced(state_path)
-    if args.json:
-        deleted = {"deleted_objects": [one.resource.name for one in objects], "deleted_files": list(files)}
-        show_json({"missing_data": [one.as_json() for one in lost], "unreferenced": list(spare)} | deleted)
-        return 1 if lost else 0
-    for name in (*(one.title() for one in objects), *files):
-        say(f"deleted {name}")
-    show_missing(lost, with_files=True)
-    for name in spare:
-        say(f"unreferenced: {name}")
-    if spare:
-        say(f"--delete-unreferenced deletes {describe_unreferenced(spare)}")
-    if not (lost or spare):
-        say("The database and the data files agree.")
-    return 1 if lost else 0
+    report = {"missing_data": [one.as_json() for one in lost], "unreferenced": list(spare)}
+    deleted = {"deleted_objects": [one.resource.name for one in objects], "deleted_files": list(files)}
+
+    def print_text() -> None:
+        for name in (*(one.title() for one in objects), *files):
+            say(f"deleted {name}")
+        show_missing(lost, with_files=True)
+        for name in spare:
+            say(f"unreferenced: {name}")
+        if spare:
+            say(f"--delete-unreferenced deletes {describe_unreferenced(spare)}")
+        if not (lost or spare):
+            say("The database and the data files agree.")
+
+    return Result(report | deleted, print_text, code=1 if lost else 0)
 
 
 def _require_leader(args: argparse.Namespace, state_path: Path) -> None:

@@ -14,7 +14,7 @@ from urllib.parse import unquote
 from nova0.cli.cloud.cloud import reason
 from nova0.cli.failure import Failure
 from nova0.cli.machine import settings
-from nova0.cli.output import show_json, show_table
+from nova0.cli.output import Result, Rows
 from nova0.cli.store import access
 from nova0.config import CONF
 from nova0.controller.api.application import make_app
@@ -141,12 +141,7 @@ def needed(value: Any, word: str) -> Any:
     return value
 
 
-def show(args: argparse.Namespace, rows: Sequence[dict[str, Any]], *keys: str) -> int:
-    """Those keys as a table, or all with --json. The exit code."""
-    if args.json:
-        show_json(list(rows))
-    else:
-        show_table(
-            [key.upper() for key in keys], [["-" if row.get(key) is None else row[key] for key in keys] for row in rows]
-        )
-    return 0
+def table(rows: Sequence[dict[str, Any]], *keys: str) -> Result:
+    """Return the rows as a result whose table has these keys as columns. The JSON output has all keys."""
+    cells = [["-" if row.get(key) is None else row[key] for key in keys] for row in rows]
+    return Result(list(rows), Rows([key.upper() for key in keys], cells))

@@ -14,7 +14,7 @@ import gevent
 from nova0.cli import asking
 from nova0.cli.failure import Failure
 from nova0.cli.machine import settings
-from nova0.cli.output import show_json
+from nova0.cli.output import Result
 from nova0.cli.store import access
 from nova0.config import CONF
 from nova0.controller import upkeep
@@ -24,8 +24,8 @@ from nova0.controller.db.backends import factory
 
 def run(
     args: argparse.Namespace, question: str, keep: Callable[[str, list[dict[str, Any]]], None] | None = None
-) -> int:
-    """By --days, --dry-run, --yes and --json. `keep`: see ageing.Purge. The exit code."""
+) -> Result:
+    """By --days, --dry-run, --yes and --json. `keep`: see ageing.Purge."""
     state_path = settings.state_path(args)
     days = CONF.deleted_rows_days if args.days is None else args.days
     if args.days is None and not days:
@@ -58,9 +58,8 @@ def run(
             ageing.give_back(store, lambda: gevent.sleep(upkeep.PAUSE_S))
         after = store.size()
     answer["bytes"] = {"before": size, "after": after}
-    if args.json:
-        show_json(answer)
-    elif answer["removed"] is not None:
-        rows = sum(answer["removed"].values())
-        print(f"removed {rows} rows; the database is now {after / 1e6:.1f} MB (was {size / 1e6:.1f} MB)")
-    return 0
+    if answer["removed"] is None:
+        return Result(answer)
+    rows = sum(answer["removed"].values())
+    line = f"removed {rows} rows; the database is now {after / 1e6:.1f} MB (was {size / 1e6:.1f} MB)"
+    return Result(answer, lambda: print(line))

@@ -9,7 +9,7 @@ from typing import Any
 from nova0.cli import nouns
 from nova0.cli.cloud.cloud import Cloud, NotFound
 from nova0.cli.failure import Failure
-from nova0.cli.output import Progress, say, show_json
+from nova0.cli.output import Progress
 from nova0.cli.servers import servers
 
 SERVICE = "block-storage"
@@ -68,12 +68,3 @@ def _now(cloud: Cloud, kind: str, id: str) -> dict[str, Any]:
         return dict(cloud.get(SERVICE, f"/{kind}s/{id}")[kind])
     except NotFound:
         return {"id": id, "name": None, "status": "deleted"}
-
-
-def tell(args: argparse.Namespace, found: Any, outcome: str) -> int:
-    """The exit code."""
-    if args.json:
-        show_json(found)
-    else:
-        say(outcome)
-    return 0
