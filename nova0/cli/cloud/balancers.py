@@ -9,12 +9,12 @@ from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from nova0.cli import credential_files
+from nova0.cli import credential_files, nouns
 from nova0.cli.cloud import key_manager
 from nova0.cli.cloud.balancer_options import HTTPS
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
-from nova0.cli.output import Progress, counted, say, show_json
+from nova0.cli.output import Progress, Result, counted
 from nova0.cli.servers import servers
 from nova0.deprecation import warn_user
 
@@ -32,7 +32,7 @@ def find(cloud: Cloud, name: str) -> Overview:
     """Return the project's load balancer with this name or ID. An administrator can give the ID of any other."""
     found = listed(cloud, all_projects="true") if cloud.is_admin else listed(cloud)
     candidates = [one for one in found if one["project_id"] == cloud.project_id or one["id"] == name]
-    return servers.chosen(candidates, name, "load balancer")
+    return nouns.chosen(candidates, name, "load balancer")
 
 
 def read(cloud: Cloud, balancer_id: str) -> Overview:
@@ -102,13 +102,9 @@ def wait(cloud: Cloud, args: argparse.Namespace, balancer: Overview) -> Overview
     return balancer
 
 
-def change(cloud: Cloud, args: argparse.Namespace, method: str, path: str, **fields: Any) -> int:
-    """Create or update a load balancer, wait for its host, print the result and return the exit status."""
+def change(cloud: Cloud, args: argparse.Namespace, method: str, path: str, **fields: Any) -> Result:
+    """Create or update a load balancer, wait for its host, and return the result."""
     balancer = wait(cloud, args, cloud.ask(method, SERVICE, path, json={"overview": fields}).json()["overview"])
-    if args.json:
-        show_json(balancer)
-    else:
-        ports = ports_of(balancer["listeners"]) or "no port"
-        targets = counted(len({one["address"] for one in balancer["members"]}), "server")
-        say(f"{name_of(balancer)} at {address_of(balancer)} forwards {ports} to {targets}")
-    return 0
+    ports = ports_of(balancer["listeners"]) or "no port"
+    targets = counted(len({one["address"] for one in balancer["members"]}), "server")
+    return Result(balancer, f"{name_of(balancer)} at {address_of(balancer)} forwards {ports} to {targets}")

@@ -12,6 +12,8 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
+from nova0.cli.output import Result
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -25,7 +27,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--boot", choices=("cdrom", "hd"), help="first boot device; the other device is tried second")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from typing import Any
 
     from nova0.cli.cloud.cloud import Cloud
@@ -37,7 +39,7 @@ def run(args: argparse.Namespace) -> int:
     path = f"/servers/{server['id']}/cdrom"
     wanted: dict[str, Any] = {"image_id": None} if args.eject else {}
     if args.insert:
-        wanted["image_id"] = servers.named_thing(cloud, "image", "/images", "images", args.insert, "image")["id"]
+        wanted["image_id"] = nouns.IMAGE.find(cloud, args.insert)["id"]
     if args.boot:
         wanted["boot_order"] = ["cdrom", "hd"] if args.boot == "cdrom" else ["hd", "cdrom"]
     if wanted:
@@ -50,6 +52,6 @@ def run(args: argparse.Namespace) -> int:
         names = [image["name"] for image in cloud.pages("image", "/images", "images", id=image_id)]
         has = f"{next(filter(None, names), image_id)} in its CD drive"
     when = " (from its next start or hard restart)" if args.boot else ""
-    return following.tell(
+    return following.result(
         cloud, args, server, f"has {has}; boot order: {', '.join(cdrom['boot_order'])}{when}", **cdrom
     )

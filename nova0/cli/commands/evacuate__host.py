@@ -15,6 +15,9 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -27,7 +30,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(no_wait=False)
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from functools import partial
     from typing import Any
     from urllib.parse import quote
@@ -35,7 +38,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli import asking
     from nova0.cli.failure import Failure
     from nova0.cli.operations import following, moving
-    from nova0.cli.servers import host_dependencies, servers
+    from nova0.cli.servers import host_dependencies
 
     cloud = moving.administrator(args)
     service = moving.service_of(cloud, args.host)
@@ -47,7 +50,7 @@ def run(args: argparse.Namespace) -> int:
             f"{args.host}`"
         )
     there = moving.servers_on(cloud, args.host)
-    chosen = [servers.chosen(there, name, "server") for name in dict.fromkeys(args.names)] or there
+    chosen = [nouns.chosen(there, name, "server") for name in dict.fromkeys(args.names)] or there
     kept = cloud.get("nova0", f"/hosts/{quote(args.host, safe='')}/shared-disks")["shared_disks"]
     if names := ", ".join(server["name"] for server in chosen if server["id"] not in kept):
         lost = f"The disks of {names} will be rebuilt from their images, losing all data."
@@ -60,4 +63,4 @@ def run(args: argparse.Namespace) -> int:
         host_dependencies.warn(cloud, server["id"])
         return f"is on {moving.shown(cloud, server['id'])[moving.HOST]}"
 
-    return 1 if moving.report(args, (moving.attempt(one, partial(evacuate, one)) for one in chosen)) else 0
+    return moving.report(args, (moving.attempt(one, partial(evacuate, one)) for one in chosen))

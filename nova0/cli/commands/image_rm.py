@@ -9,6 +9,9 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -16,17 +19,16 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", nargs="+", metavar="NAME", help="image names or IDs")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
-    from nova0.cli.output import show_json
     from nova0.cli.servers import image_kinds, servers
 
     settings.load(args)
     cloud = Cloud.named()
     try:
-        found = [servers.named_thing(cloud, "image", "/images", "images", name, "image") for name in args.name]
+        found = [nouns.IMAGE.find(cloud, name) for name in args.name]
     except Failure as failure:
         raise Failure(f"{failure.message}; nothing was deleted") from failure
     for image in {image["id"]: image for image in found}.values():
@@ -42,6 +44,4 @@ def run(args: argparse.Namespace) -> int:
             ) from failure
         if not args.json:
             print(f"{image['name'] or image['id']} is deleted")
-    if args.json:
-        show_json({"removed": list(dict.fromkeys(image["id"] for image in found))})
-    return 0
+    return Result({"removed": list(dict.fromkeys(image["id"] for image in found))})

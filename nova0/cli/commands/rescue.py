@@ -10,6 +10,8 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
+from nova0.cli.output import Result
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -20,20 +22,18 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--image", metavar="IMAGE", help="image to use (default: the server's image)")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.operations import following
     from nova0.cli.servers import servers
 
     cloud = Cloud.of(args)
     server = servers.find(cloud, args.server)
-    image = (
-        servers.named_thing(cloud, "image", "/images", "images", args.image, "image") if args.image else server["image"]
-    )
+    image = nouns.IMAGE.find(cloud, args.image) if args.image else server["image"]
     following.run(cloud, args, server, "rescue", {"rescue_image_ref": image["id"]})
     name = servers.typed(server["name"])
     way_in = "vnc" if image.get("disk_format") == "iso" else "ssh"
-    return following.tell(
+    return following.result(
         cloud,
         args,
         server,

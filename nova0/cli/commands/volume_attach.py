@@ -11,6 +11,8 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
+from nova0.cli.output import Result
 from nova0.cli.servers import server_names
 
 JSON = True
@@ -25,7 +27,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.operations import following
@@ -35,7 +37,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.objects.server_properties import for_mount
 
     cloud = Cloud.of(args)
-    volume, server = volumes.find(cloud, args.volume), servers.find(cloud, args.server)
+    volume, server = nouns.VOLUME.find(cloud, args.volume), servers.find(cloud, args.server)
     call = ("POST", "compute", f"/servers/{server['id']}/os-volume_attachments")
     wanted = {"volumeId": volume["id"], "delete_on_termination": args.delete_with_server}
     is_container = vm_mode(servers.image_properties(cloud, server["id"])) == CONTAINER
@@ -51,4 +53,4 @@ def run(args: argparse.Namespace) -> int:
         path = args.path.removesuffix(":nocopy") if args.path else device.replace("/dev/", "/mnt/")
         outcome = f"has {volumes.name_of(volume)} mounted on {path}"
     host_dependencies.warn(cloud, server["id"])
-    return following.tell(cloud, args, server, outcome, volume_id=volume["id"], device=device)
+    return following.result(cloud, args, server, outcome, volume_id=volume["id"], device=device)

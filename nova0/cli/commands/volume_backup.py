@@ -8,6 +8,9 @@ Example:
 import argparse
 import time
 
+from nova0.cli import nouns
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -22,20 +25,19 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.servers import servers
     from nova0.cli.volumes import volumes
 
     cloud = Cloud.of(args)
-    volume = volumes.find(cloud, args.volume)
+    volume = nouns.VOLUME.find(cloud, args.volume)
     name = args.name or f"{volumes.name_of(volume)[:200]}-{time.strftime('%Y%m%d-%H%M%S')}"
     wanted = {"volume_id": volume["id"], "name": name, "force": True, "incremental": args.incremental}
     if args.snapshot:
-        wanted["snapshot_id"] = volumes.find(cloud, args.snapshot, "snapshot", volume_id=volume["id"])["id"]
+        wanted["snapshot_id"] = nouns.SNAPSHOT.find(cloud, args.snapshot, volume_id=volume["id"])["id"]
     made = volumes.follow(cloud, args, ("POST", "/backups"), {"backup": wanted}, kind="backup")
-    return volumes.tell(
-        args,
+    return Result(
         made,
         f"created backup {name} of {args.volume}: restore it with `nova0 volume restore {servers.typed(name)}`",
     )

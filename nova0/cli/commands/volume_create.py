@@ -7,6 +7,9 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -24,7 +27,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.servers import details, servers
@@ -42,11 +45,11 @@ def run(args: argparse.Namespace) -> int:
     volumes.refuse_taken(cloud, args.name)
     wanted = {"name": args.name, "size": args.size, "volume_type": args.type}
     if args.image:
-        wanted["imageRef"] = servers.named_thing(cloud, "image", "/images", "images", args.image, "image")["id"]
+        wanted["imageRef"] = nouns.IMAGE.find(cloud, args.image)["id"]
     elif args.snapshot:
-        wanted["snapshot_id"] = volumes.find(cloud, args.snapshot, "snapshot")["id"]
+        wanted["snapshot_id"] = nouns.SNAPSHOT.find(cloud, args.snapshot)["id"]
     elif args.volume:
-        wanted["source_volid"] = volumes.find(cloud, args.volume)["id"]
+        wanted["source_volid"] = nouns.VOLUME.find(cloud, args.volume)["id"]
     body = {"volume": wanted}
     if args.server:
         server = details.collect(cloud, servers.find(cloud, args.server)["id"])
@@ -55,4 +58,4 @@ def run(args: argparse.Namespace) -> int:
         body["OS-SCH-HNT:scheduler_hints"] = {"local_to_instance": server["id"]}
     made = volumes.follow(cloud, args, ("POST", "/volumes"), body)
     attach = f"nova0 volume attach {servers.typed(args.name)} {servers.typed(args.server or 'SERVER')}"
-    return volumes.tell(args, made, f"created volume {args.name} ({made.get('size')} GiB): attach it with `{attach}`")
+    return Result(made, f"created volume {args.name} ({made.get('size')} GiB): attach it with `{attach}`")

@@ -9,6 +9,9 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -21,7 +24,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--bootable", action="store_true", help="allow servers to boot from the volume")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.operations import moving
@@ -29,10 +32,7 @@ def run(args: argparse.Namespace) -> int:
     from nova0.cli.volumes import volumes
 
     cloud = moving.administrator(args)
-    if args.project:
-        project_id = servers.chosen(cloud.get("identity", "/projects")["projects"], args.project, "project")["id"]
-    else:
-        project_id = Cloud.of(args).project_id
+    project_id = nouns.PROJECT.find(cloud, args.project)["id"] if args.project else Cloud.of(args).project_id
     volumes.refuse_taken(cloud, args.name, all_tenants="true", project_id=project_id)
     wanted = {"name": args.name, "host": args.pool, "ref": {"source-name": args.lun}, "volume_type": args.type}
     wanted |= {"bootable": args.bootable, "nova0:project_id": project_id}
@@ -45,4 +45,4 @@ def run(args: argparse.Namespace) -> int:
             volumes.follow(cloud, args, ("DELETE", f"/volumes/{id}"), None, id)
         raise
     attach = f"nova0 volume attach {servers.typed(args.name)} SERVER"
-    return volumes.tell(args, made, f"created volume {args.name} ({made.get('size')} GiB): attach it with `{attach}`")
+    return Result(made, f"created volume {args.name} ({made.get('size')} GiB): attach it with `{attach}`")

@@ -8,6 +8,9 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
+from nova0.cli.output import Result
+
 JSON = True
 
 
@@ -20,7 +23,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
-def run(args: argparse.Namespace) -> int:
+def run(args: argparse.Namespace) -> Result:
     from nova0.cli.asking import confirm
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
@@ -29,10 +32,10 @@ def run(args: argparse.Namespace) -> int:
     if args.over and args.type:
         raise Failure("--type applies only to a new volume and cannot be combined with --over", code=2)
     cloud = Cloud.of(args)
-    backup = volumes.find(cloud, args.backup, "backup")
+    backup = nouns.BACKUP.find(cloud, args.backup)
     name = args.over or args.name or volumes.name_of(backup)
     if args.over:
-        id = volumes.find(cloud, args.over)["id"]
+        id = nouns.VOLUME.find(cloud, args.over)["id"]
         confirm(f"Overwrite all data on {args.over}?", args.yes)
         now = volumes.follow(
             cloud, args, ("POST", f"/backups/{backup['id']}/restore"), {"restore": {"volume_id": id}}, id
@@ -41,4 +44,4 @@ def run(args: argparse.Namespace) -> int:
         volumes.refuse_taken(cloud, name)
         wanted = {"name": name, "backup_id": backup["id"], "volume_type": args.type}
         now = volumes.follow(cloud, args, ("POST", "/volumes"), {"volume": wanted})
-    return volumes.tell(args, now, f"restored backup {args.backup} to {name}")
+    return Result(now, f"restored backup {args.backup} to {name}")

@@ -8,12 +8,11 @@ from collections.abc import Callable, Iterator
 from dataclasses import asdict
 from typing import Any
 
-from nova0.cli import near, terminal
+from nova0.cli import near, nouns, terminal
 from nova0.cli.cloud.cloud import Cloud, NotFound
 from nova0.cli.failure import Failure
 from nova0.cli.operations import following
-from nova0.cli.output import show_json
-from nova0.cli.servers import servers
+from nova0.cli.output import Result
 from nova0.cli.servers.acting import Outcome, Server
 
 HOST = "OS-EXT-SRV-ATTR:host"
@@ -43,8 +42,7 @@ def servers_on(cloud: Cloud, host: str, **query: str) -> list[Server]:
 
 def find(cloud: Cloud, name: str) -> Server:
     """In any project. Raises Failure."""
-    listed = list(cloud.pages("compute", "/servers", "servers", all_tenants="true"))
-    return shown(cloud, servers.chosen(listed, name, "server")["id"])
+    return shown(cloud, nouns.SERVER.find(cloud, name, all_tenants="true")["id"])
 
 
 def shown(cloud: Cloud, server_id: str) -> Server:
@@ -91,8 +89,8 @@ def attempt(server: Server, move: Callable[[], str]) -> Outcome:
         return Outcome(server["name"], server["id"], error=failure.message)
 
 
-def report(args: argparse.Namespace, outcomes: Iterator[Outcome]) -> list[Outcome]:
-    """Say each as it comes; returns those that failed."""
+def report(args: argparse.Namespace, outcomes: Iterator[Outcome]) -> Result:
+    """Print each outcome when it arrives, except with --json. The exit code is 1 if any of them has failed."""
     ended = []
     for outcome in outcomes:
         ended.append(outcome)
@@ -102,6 +100,4 @@ def report(args: argparse.Namespace, outcomes: Iterator[Outcome]) -> list[Outcom
             )
         elif not args.json:
             print(outcome.name, outcome.text, flush=True)
-    if args.json:
-        show_json([asdict(outcome) for outcome in ended])
-    return [outcome for outcome in ended if outcome.error]
+    return Result([asdict(outcome) for outcome in ended], code=1 if any(outcome.error for outcome in ended) else 0)
