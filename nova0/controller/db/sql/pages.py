@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 import peewee
@@ -12,6 +12,7 @@ from nova0.controller.errors import ApiError
 
 TRUE, FALSE = peewee.SQL("(1 = 1)"), peewee.SQL("(1 = 0)")
 Position = Sequence[Any]  # a row's values of the sort keys
+GROWTH = 8  # A search for rows that pass a filter in Python reads this many times as many rows in each round.
 
 
 def all_of(conditions: Iterable[Any]) -> Any:
@@ -49,6 +50,10 @@ class Order:
             raise ApiError(missing, f"marker [{marker}] not found", kind="InvalidMarker")
         return found
 
+    def position_of(self, row: Any) -> Position:
+        """Return the position of a row that was read. The sort keys must be columns."""
+        return [getattr(row, key.name) for key in self.columns]
+
     def after(self, selected: Any, position: Position | None) -> Any:
         """The select in this order, from behind `position` on."""
         if position is not None:
@@ -79,8 +84,23 @@ class Order:
             return rows[:most], None
         last = rows[most - 1]
         if all(isinstance(key, peewee.Field) for key in self.columns):
-            return rows[:most], [getattr(last, key.name) for key in self.columns]
+            return rows[:most], self.position_of(last)
         return rows[:most], self.position(self._unique.model, getattr(last, self._unique.name))
+
+    def scan(
+        self, selected: Any, position: Position | None, size: int, rows_of: Callable[[Any], Iterable[Any]] = iter
+    ) -> Iterator[Any]:
+        """Yield the rows after `position`, for a caller that filters them and stops when its page is full.
+
+        The first statement reads `size` rows, and each later one reads more. `rows_of` runs a statement. The sort keys
+        must be columns that it returns.
+        """
+        while True:
+            rows = list(rows_of(self.after(selected, position).limit(size)))
+            yield from rows
+            if len(rows) < size:
+                return
+            position, size = self.position_of(rows[-1]), size * GROWTH
 
     def _behind(self, position: Position) -> Any:
         if len({way for _, way in self._keys}) == 1 and not any(map(_nullable, self.columns)):
@@ -94,7 +114,11 @@ class Order:
             elif way == "asc":
                 cases.append(all_of([*equal, key.is_null(False)]))
             equal.append(key.is_null() if value is None else key == value)
-        return any_of(cases)
+        first, way = self._keys[0]
+        if _nullable(first):
+            return any_of(cases)
+        bound = first >= position[0] if way == "asc" else first <= position[0]  # An index can start at this bound.
+        return bound & any_of(cases)
 
 
 def _nullable(key: Any) -> bool:
