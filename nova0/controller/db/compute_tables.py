@@ -36,12 +36,13 @@ class FlavorRow(Table):
     extra_specs = JsonField(default=dict)
     projects = JoinedField(default=list)  # those a private flavor is shown to
     created_at = FloatField(default=now)
-    deleted_at = FloatField(null=True, index=True)
+    deleted_at = FloatField(null=True)
 
     publishes = (Publication("flavors", TO_EVERYONE),)
 
     class Meta:
         table_name = "flavor"
+        indexes = ((("deleted_at", "flavor_id"), False),)
 
 
 class KeypairRow(Table):
@@ -164,6 +165,9 @@ InstanceRow.add_index(*_PAGE, where=_LIVING, name="instance_page")
 InstanceRow.add_index(InstanceRow.project_id, *_PAGE, where=_LIVING, name="instance_page_of_project")
 InstanceRow.add_index(
     InstanceRow.cell, InstanceRow.uuid, where=InstanceRow.cell.is_null(False), name="instance_in_cell"
+)
+InstanceRow.add_index(
+    InstanceRow.project_id, InstanceRow.uuid, where=InstanceRow.launched_at.is_null(False), name="instance_usage"
 )
 
 
@@ -294,7 +298,7 @@ class PastInstanceRow(Table):
     uuid = CharField(primary_key=True)
     generation = IntegerField()
     name = CharField()
-    project_id = CharField(index=True)
+    project_id = CharField()
     flavor = JsonField(of=dict)
     vm_state = CharField()
     launched_at = FloatField(null=True)  # None: it never ran
@@ -303,6 +307,7 @@ class PastInstanceRow(Table):
 
     class Meta:
         table_name = "past_instance"
+        indexes = ((("project_id", "uuid"), False),)
 
 
 class FaultRow(Table):

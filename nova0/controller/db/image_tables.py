@@ -84,7 +84,7 @@ class ImageTaskRow(Table):
     image_id = CharField(index=True)
     type = CharField()
     status = CharField(default="processing", index=True)
-    owner = CharField(index=True)
+    owner = CharField()
     user_id = CharField()
     request_id = CharField()
     input = JsonField(default=dict)
@@ -94,7 +94,7 @@ class ImageTaskRow(Table):
 
     class Meta:
         table_name = "image_task"
-        indexes = ((("created_at", "id"), False),)
+        indexes = ((("created_at", "id"), False), (("owner", "created_at", "id"), False))
 
 
 class ImageRemovalRow(Table):

@@ -58,7 +58,7 @@ class RbacPolicyRow(Table):
     `object_id` can also be the ID of a QoS policy. One that release 0.1.0 made `shared` has no row for "*"."""
 
     id = CharField(primary_key=True, default=new_id)
-    project_id = CharField(index=True)
+    project_id = CharField()
     object_id = CharField()
     target_tenant = CharField()
     action = CharField(default="access_as_shared")
@@ -71,7 +71,11 @@ class RbacPolicyRow(Table):
 
     class Meta:
         table_name = "rbac_policy"
-        indexes = ((("target_tenant", "object_id", "action"), True), (("object_id",), False))
+        indexes = (
+            (("target_tenant", "object_id", "action"), True),
+            (("object_id",), False),
+            (("project_id", "id"), False),
+        )
 
 
 class SubnetPoolRow(Table):
@@ -242,7 +246,7 @@ class AddressGroupRow(Table):
     id = CharField(primary_key=True, default=new_id)
     name = CharField(default="")
     description = TextField(default="")
-    project_id = CharField(index=True)
+    project_id = CharField()
     addresses = JsonField(default=list)  # CIDRs
     revision = IntegerField(default=1)
     created_at = FloatField(default=now)
@@ -250,6 +254,7 @@ class AddressGroupRow(Table):
 
     class Meta:
         table_name = "address_group"
+        indexes = ((("project_id", "id"), False),)
 
 
 class DefaultRuleRow(Table):
@@ -275,7 +280,7 @@ class SecurityGroupRow(Table):
     id = CharField(primary_key=True, default=new_id)
     name = CharField()
     description = TextField(default="")
-    project_id = CharField(index=True)
+    project_id = CharField()
     stateful = BooleanField(default=True)
     tags = JoinedField(default=list)
     revision = IntegerField(default=1)
@@ -286,12 +291,13 @@ class SecurityGroupRow(Table):
 
     class Meta:
         table_name = "security_group"
+        indexes = ((("project_id", "id"), False), (("project_id", "name", "id"), False))
 
 
 class SecurityGroupRuleRow(Table):
     id = CharField(primary_key=True, default=new_id)
     security_group_id = CharField(index=True)
-    project_id = CharField(index=True)
+    project_id = CharField()
     description = TextField(default="")
     direction = CharField()
     ethertype = CharField(default="IPv4")
@@ -309,3 +315,4 @@ class SecurityGroupRuleRow(Table):
 
     class Meta:
         table_name = "security_group_rule"
+        indexes = ((("project_id", "id"), False),)

@@ -17,7 +17,7 @@ POOL_ID = "794ccc2c-d751-44fe-b57f-8894c9f5c842"  # Designate's default pool has
 
 class ZoneRow(Table):
     id = CharField(primary_key=True, default=new_id)
-    project_id = CharField(index=True)
+    project_id = CharField()
     name = CharField(unique=True)
     spelling = CharField(default="")
     email = CharField()
@@ -36,6 +36,7 @@ class ZoneRow(Table):
 
     class Meta:
         table_name = "dns_zone"
+        indexes = ((("created_at", "id"), False), (("project_id", "created_at", "id"), False))
 
     def report_of(self, host: str) -> ZoneReport:
         return ZoneReport(*self.reports.get(host, ()))
@@ -68,7 +69,11 @@ class RecordSetRow(Table):
 
     class Meta:
         table_name = "dns_recordset"
-        indexes = ((("zone_id", "name", "type"), True),)
+        indexes = (
+            (("zone_id", "name", "type"), True),
+            (("created_at", "id"), False),
+            (("zone_id", "created_at", "id"), False),
+        )
 
 
 class ZoneShareRow(Table):
@@ -83,7 +88,7 @@ class ZoneShareRow(Table):
 
     class Meta:
         table_name = "dns_share"
-        indexes = ((("zone_id", "target_project_id"), True),)
+        indexes = ((("zone_id", "target_project_id"), True), (("zone_id", "created_at", "id"), False))
 
 
 class ZoneTaskRow(Table):
@@ -100,6 +105,7 @@ class ZoneTaskRow(Table):
 
     class Meta:
         table_name = "dns_task"
+        indexes = ((("kind", "created_at", "id"), False),)
 
 
 class TldRow(Table):

@@ -14,7 +14,7 @@ class SecretRow(Table):
     noun = "Secret"
 
     id = CharField(primary_key=True, default=new_id)
-    project_id = CharField(index=True)
+    project_id = CharField()
     creator_id = CharField()
     name = CharField(null=True)
     secret_type = CharField(default="opaque")
@@ -36,6 +36,7 @@ class SecretRow(Table):
 
     class Meta:
         table_name = "secret"
+        indexes = ((("project_id", "created_at", "id"), False),)
 
 
 class ContainerRow(Table):
@@ -44,7 +45,7 @@ class ContainerRow(Table):
     noun = "Container"
 
     id = CharField(primary_key=True, default=new_id)
-    project_id = CharField(index=True)
+    project_id = CharField()
     creator_id = CharField()
     name = CharField(null=True)
     type = CharField()
@@ -59,6 +60,7 @@ class ContainerRow(Table):
 
     class Meta:
         table_name = "secret_container"
+        indexes = ((("project_id", "created_at", "id"), False),)
 
 
 Row = SecretRow | ContainerRow

@@ -41,6 +41,7 @@ class VolumeQosRow(Table):
 
     class Meta:
         table_name = "volume_qos"
+        indexes = ((("created_at", "id"), False),)
 
 
 class VolumeTransferRow(Table):
@@ -48,7 +49,7 @@ class VolumeTransferRow(Table):
 
     id = CharField(primary_key=True, default=new_id)
     volume_id = CharField(unique=True)
-    project_id = CharField(index=True)
+    project_id = CharField()
     name = CharField(null=True)
     key_hash = CharField()
     no_snapshots = BooleanField(default=False)
@@ -56,6 +57,7 @@ class VolumeTransferRow(Table):
 
     class Meta:
         table_name = "volume_transfer"
+        indexes = ((("created_at", "id"), False), (("project_id", "created_at", "id"), False))
 
 
 class VolumeMessageRow(Table):

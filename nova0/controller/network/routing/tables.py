@@ -15,7 +15,7 @@ class RouterRow(Table):
     id = CharField(primary_key=True, default=new_id)
     name = CharField(default="")
     description = TextField(default="")
-    project_id = CharField(index=True)
+    project_id = CharField()
     admin_state_up = BooleanField(default=True)
     vni = IntegerField(unique=True)
     routes = JsonField(default=list)  # [{"destination", "nexthop"}]
@@ -35,6 +35,7 @@ class RouterRow(Table):
 
     class Meta:
         table_name = "router"
+        indexes = ((("project_id", "id"), False),)
 
 
 class InterfaceRow(Table):
@@ -65,7 +66,7 @@ class FloatingIpRow(Table):
 
     id = CharField(primary_key=True, default=new_id)
     description = TextField(default="")
-    project_id = CharField(index=True)
+    project_id = CharField()
     network_id = CharField(index=True)
     address = CharField()
     own_port_id = CharField()
@@ -93,6 +94,7 @@ class FloatingIpRow(Table):
 
     class Meta:
         table_name = "floating_ip"
+        indexes = ((("project_id", "id"), False), (("project_id", "created_at", "id"), False))
 
 
 class ForwardingRow(Table):
@@ -112,7 +114,7 @@ class ForwardingRow(Table):
 
     class Meta:
         table_name = "port_forwarding"
-        indexes = ((("floating_ip_id", "protocol", "external_port"), True),)
+        indexes = ((("floating_ip_id", "protocol", "external_port"), True), (("floating_ip_id", "id"), False))
 
 
 class NetworkAgentRow(Table):
