@@ -7,6 +7,8 @@ import hmac
 import secrets
 from typing import Any
 
+from peewee import fn
+
 from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import now
 from nova0.controller.errors import BadRequest, NotFound
@@ -20,7 +22,7 @@ OFFERED = "awaiting-transfer"
 
 def standing() -> Any:
     """A select of the offers whose volumes still wait: an admin may have reset or deleted one."""
-    return VolumeTransferRow.select().where(VolumeTransferRow.volume_id.in_(_waiting()))
+    return VolumeTransferRow.select().where(fn.EXISTS(_waiting().where(VolumeRow.id == VolumeTransferRow.volume_id)))
 
 
 def get(transfer_id: str, context: RequestContext | None = None) -> VolumeTransferRow:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ast
 import operator
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import islice
 from typing import Any
@@ -81,7 +81,8 @@ def backups_in_detail(request: Request) -> dict[str, Any]:
     returns={"volume-summary": object},
 )
 def summary(request: Request) -> dict[str, Any]:
-    rows = request.store.read(lambda: list(_passing(*_selection(request, VolumeRow), "size_gb", "properties")))
+    selected, _ = _selection(request, VolumeRow)  # This route accepts no filter that runs in Python.
+    rows = request.store.read(lambda: list(VolumeRow.rows_of(selected, ("size_gb", "properties"))))
     shown: dict[str, Any] = {"total_count": len(rows), "total_size": sum(row.size_gb for row in rows)}
     if request.at_least("3.36"):
         shown["metadata"] = {}
@@ -99,8 +100,11 @@ def _listed(request: Request, table: Any, shown: Callable[[Sequence[Any]], list[
 
     def closure() -> dict[str, Any]:
         selected, tests = _selection(request, table)
-        following, end = order.after(selected, _position(request, table, order)), min(offset + limit + 1, MOST - 1)
-        found = islice(_passing(following if tests else following.limit(end), tests), offset, end)
+        rows_of = partial(_read, tests=tests, columns=[column.name for column in order.columns])
+        end = min(offset + limit + 1, MOST - 1)
+        found = islice(
+            _passing(order.scan(selected, _position(request, table, order), end, rows_of), tests), offset, end
+        )
         ids, more = paging.cut([row.id for row in found], limit)
         by_id = {row.id: row for row in table.rows_of(table.select().where(table.id.in_(ids)))}
         page, more = paging.cut_by_bytes([by_id[id] for id in ids], more, _length)
@@ -114,7 +118,7 @@ def _listed(request: Request, table: Any, shown: Callable[[Sequence[Any]], list[
 
 
 def _count(selected: Any, tests: list[ColumnTest]) -> int:
-    return sum(1 for _ in _passing(selected, tests)) if tests else int(selected.count())
+    return sum(1 for _ in _passing(_read(selected, tests), tests)) if tests else int(selected.count())
 
 
 def _length(row: Any) -> int:
@@ -128,7 +132,7 @@ def _position(request: Request, table: Any, order: Order) -> Position | None:
     row = table.one("id", marker)
     if row is None or not request.context.can_see(row.project_id):
         raise NotFound(f"Marker {marker} could not be found.")
-    return [getattr(row, column.name) for column in order.columns]
+    return order.position_of(row)
 
 
 def _order(request: Request, table: Any) -> Order:
@@ -163,9 +167,13 @@ def _selection(request: Request, table: Any) -> tuple[Any, list[ColumnTest]]:
     return selected.where(conditions), [one for one in filters if isinstance(one, tuple)]
 
 
-def _passing(selected: Any, tests: list[ColumnTest], *columns: str) -> Iterator[Any]:
-    """Yield the selected rows that pass the tests. Only their IDs, `columns` and the tested columns are read."""
-    rows = selected.model.rows_of(selected, tuple(sorted({"id", *columns, *(column for column, _ in tests)})))
+def _read(selected: Any, tests: list[ColumnTest], columns: Iterable[str] = ()) -> Iterable[Any]:
+    """Read only the IDs, `columns` and the tested columns of the selected rows."""
+    rows: Iterable[Any] = selected.model.rows_of(selected, tuple(sorted({"id", *columns, *dict(tests)})))
+    return rows
+
+
+def _passing(rows: Iterable[Any], tests: list[ColumnTest]) -> Iterator[Any]:
     return (row for row in rows if all(test(getattr(row, column)) for column, test in tests))
 
 

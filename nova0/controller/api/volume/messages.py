@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from peewee import Value, fn
+
 from nova0.controller.api.request import Request
 from nova0.controller.api.volume import small_lists, values
 from nova0.controller.api.volume.service import route
@@ -14,7 +16,14 @@ from nova0.controller.volume.messages import KEPT_S
 from nova0.controller.volume.service import messages as service
 from nova0.controller.volume.type_tables import VolumeMessageRow
 
-FILTERS = ("resource_uuid", "resource_type", "event_id", "request_id", "message_level")
+_ACTION = fn.REPLACE(fn.UPPER(VolumeMessageRow.action), " ", "_")
+FILTERS: dict[str, Any] = {  # Each SQL expression gives the value that `_view` shows.
+    "resource_uuid": VolumeMessageRow.resource_id,
+    "resource_type": VolumeMessageRow.resource_type,
+    "event_id": Value("VOLUME_").concat(VolumeMessageRow.resource_type).concat("_").concat(_ACTION),
+    "request_id": fn.COALESCE(VolumeMessageRow.request_id, ""),
+    "message_level": Value("ERROR"),
+}
 _MESSAGE_RESPONSE = {
     "message": {
         "id": object,
@@ -39,12 +48,13 @@ _MESSAGE_RESPONSE = {
     returns={"messages": object},
 )
 def index(request: Request) -> dict[str, Any]:
-    of_all = request.context.is_admin and values.flag(request, "all_tenants")
-    condition, whose = ("", ()) if of_all else (" AND project_id = ?", (request.context.project_id,))
-    rows = request.store.read(lambda: VolumeMessageRow.where(f"created_at >= ?{condition}", now() - KEPT_S, *whose))
-    wanted = {name: request.query.get(name) for name in FILTERS if name in request.query}
-    rows = [row for row in rows if wanted.items() <= _view(request, row).items()]
-    page, links = small_lists.page(request, "messages", rows, ("id", "resource_type", "request_id"))
+    selected = VolumeMessageRow.select().where(VolumeMessageRow.created_at >= now() - KEPT_S)
+    if not (request.context.is_admin and values.flag(request, "all_tenants")):
+        selected = selected.where(VolumeMessageRow.project_id == request.context.project_id)
+    for name, shown in FILTERS.items():
+        if name in request.query:
+            selected = selected.where(shown == request.query.get(name))
+    page, links = small_lists.page(request, "messages", selected, ("id", "resource_type", "request_id"))
     return {"messages": [_view(request, row) for row in page]} | links
 
 

@@ -26,9 +26,10 @@ _QOS_ASSOCIATIONS_RESPONSE = {"qos_associations": [{"association_type": str, "id
 
 @route("GET", "/qos-specs", needs="admin", query=small_lists.QUERY | {"name": v.TEXT}, returns={"qos_specs": object})
 def index(request: Request) -> dict[str, Any]:
-    rows = request.store.read(lambda: list(VolumeQosRow.select()))
-    rows = [row for row in rows if request.query.get("name") in (None, row.name)]
-    page, links = small_lists.page(request, "qos_specs", rows, ("id", "name", "consumer"))
+    selected = VolumeQosRow.select()
+    if "name" in request.query:
+        selected = selected.where(VolumeQosRow.name == request.query.get("name"))
+    page, links = small_lists.page(request, "qos_specs", selected, ("id", "name", "consumer"))
     return {"qos_specs": [_view(row) for row in page]} | links
 
 

@@ -28,16 +28,13 @@ _ACCEPT_RESPONSE = {"transfer": {"id": object, "name": object, "volume_id": obje
 @route("GET", NEW, query=_QUERY, since="3.55", returns={"transfers": object})
 @route("GET", f"{NEW}/detail", query=_QUERY, since="3.55", returns={"transfers": object})
 def index(request: Request) -> dict[str, Any]:
-    def closure() -> list[VolumeTransferRow]:
-        found = transfers.standing()
-        if not (request.context.is_admin and v.truth(request.query.get("all_tenants"))):
-            found = found.where(VolumeTransferRow.project_id == request.context.project_id)
-        for name in ("name", "volume_id"):
-            if name in request.query:
-                found = found.where(getattr(VolumeTransferRow, name) == request.query.get(name))
-        return list(found)
-
-    page, links = small_lists.page(request, "transfers", request.store.read(closure), ("id", "name", "volume_id"))
+    selected = transfers.standing()
+    if not (request.context.is_admin and v.truth(request.query.get("all_tenants"))):
+        selected = selected.where(VolumeTransferRow.project_id == request.context.project_id)
+    for name in ("name", "volume_id"):
+        if name in request.query:
+            selected = selected.where(getattr(VolumeTransferRow, name) == request.query.get(name))
+    page, links = small_lists.page(request, "transfers", selected, ("id", "name", "volume_id"))
     view = _detail if request.path.endswith("/detail") else _brief
     return {"transfers": [view(request, row) for row in page]} | links
 

@@ -41,7 +41,7 @@ def index(request: Request) -> dict[str, Any]:
     rows = [row for row in rows if specs.items() <= _specs(request, row).items()]
     rows = [row for row in rows if request.query.get("name") in (None, row.name)]
     rows = [row for row in rows if request.query.get("description") in (None, row.description)]
-    page, links = small_lists.page(request, "volume_type", rows, ("id", "name", "is_public", "description"))
+    page, links = small_lists.page_in_memory(request, "volume_type", rows, ("id", "name", "is_public", "description"))
     return {"volume_types": [_view(request, row) for row in page]} | links
 
 
