@@ -8,14 +8,13 @@ import msgspec
 
 from nova0.controller.api.identity import auth
 from nova0.controller.api.identity.bodies import parse
-from nova0.controller.api.identity.listing import REFERENCE, collection, filters, matching
+from nova0.controller.api.identity.listing import REFERENCE, collection, filters, page
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.identity_tables import CredentialRow
 from nova0.controller.formats import validation as v
 from nova0.controller.identity import credentials, signatures
 from nova0.controller.identity.service import credentials as service
-from nova0.system import cooperative
 
 _FIELDS = {
     "user_id": v.NAME,
@@ -61,9 +60,8 @@ def create(request: Request) -> dict[str, Any]:
 
 @route("GET", "/credentials", needs="any", query=filters("user_id", "type"), returns=_LINKS_RESPONSE)
 def index(request: Request) -> dict[str, Any]:
-    rows = service.search(request, user_id=request.query.get("user_id"), type=request.query.get("type"))
-    views = cooperative.each(lambda row: _view(request, row), rows)
-    return collection(request, "credentials", matching(request, views))
+    selected = service.search(request, user_id=request.query.get("user_id"), type=request.query.get("type"))
+    return page(request, "credentials", selected, _view)
 
 
 @route("GET", "/credentials/<id>", needs="any", returns=_CREDENTIAL_RESPONSE)

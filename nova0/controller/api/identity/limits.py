@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.controller.api.identity.listing import DESCRIPTION, REFERENCE, collection, filters, matching
+from nova0.controller.api.identity.listing import DESCRIPTION, REFERENCE, collection, filters, matching, page
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.identity_tables import LimitRow
@@ -16,6 +16,7 @@ _WHAT = {"service_id": v.NAME, "region_id": REFERENCE, "resource_name": v.NAME |
 _REGISTERED = _WHAT | {"default_limit": _VALUE, "description": DESCRIPTION}
 _CHANGED = {"resource_limit": _VALUE, "description": DESCRIPTION}
 _OWN = _WHAT | _CHANGED | {"project_id": REFERENCE, "domain_id": REFERENCE}
+_COLUMNS = {name: getattr(LimitRow, name) for name in _WHAT} | {"domain_id": LimitRow.owner_id}
 _VALUES = {"registered_limit": "default_limit", "limit": "resource_limit"}  # by kind
 _MODEL = {"name": "flat", "description": "Each project's limits are independent of the project hierarchy."}
 _LINKS_RESPONSE = {"links": {"self": object, "previous": None, "next": object}}
@@ -90,8 +91,7 @@ def delete_registered(request: Request, id: str) -> None:
 
 @route("GET", "/limits", needs="any", query=filters(*_WHAT, "project_id", "domain_id"), returns=_LINKS_RESPONSE)
 def index(request: Request) -> dict[str, Any]:
-    rows = service.search(request, request.query.get("project_id"))
-    return collection(request, "limits", matching(request, [_view(request, row) for row in rows]))
+    return page(request, "limits", service.search(request, request.query.get("project_id")), _view, **_COLUMNS)
 
 
 @route("GET", "/limits/<id>", needs="any", returns={"limit": {"region_id": object, "links": {"self": str}}})

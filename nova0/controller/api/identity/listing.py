@@ -10,9 +10,10 @@ from urllib.parse import parse_qsl, urlencode
 from nova0.controller.api import paging
 from nova0.controller.api.request import Request
 from nova0.controller.db.sql.pages import Order, all_of
-from nova0.controller.errors import BadRequest
+from nova0.controller.errors import ApiError, BadRequest
 from nova0.controller.formats import validation as v
 from nova0.controller.formats.times import seconds_of
+from nova0.system import cooperative
 
 View = dict[str, Any]
 TEXT = v.LONG_TEXT
@@ -48,44 +49,62 @@ def _is_true(text: str) -> bool:
 
 
 def page(request: Request, name: str, selection: Any, view: Callable[[Request, Any], View], **computed: Any) -> View:
-    """Return the response for a list of the selected rows, which are sorted by name and paged in SQL.
+    """Return the response for a list of the selected rows, which SQL sorts by name, or else by ID, and pages.
 
     `computed` has the SQL expression of each filter that is not simply a column. Substring and time filters run in
-    Python, on all rows after the marker, because the two databases compare case differently.
+    Python until the page is full, because the two databases compare case differently.
     """
     table, query, limit = selection.model, request.query, _limit(request)
     columns = {key: getattr(table, key) for key in _COLUMN_FILTERS if hasattr(table, key)} | computed
     wanted = {key: _is_true(text) if key == "enabled" else text for key in columns if (text := query.get(key))}
     selection = selection.where(all_of(columns[key] == value for key, value in wanted.items()))
-    order = Order([(table.name, "asc")], table.id)
+    order = Order([(table.name, "asc")] if hasattr(table, "name") else [], table.id)
 
-    def read() -> list[Any]:
-        rows = order.after(selection, order.position(selection, query.get("marker"), missing=404))
-        return list(rows if set(query) - {*paging.QUERY, *wanted} else rows.limit(limit + 1))
+    def read(selected: Any) -> list[Any]:
+        return request.store.read(lambda: list(selected.clone()))
 
-    return _envelope(request, name, matching(request, [view(request, row) for row in request.store.read(read)]), limit)
+    is_wanted, position = _filter(request), None
+    if marker := query.get("marker"):
+        marked = [row for row in read(selection.where(table.id == marker)) if is_wanted(view(request, row))]
+        if not marked:
+            raise ApiError(404, f"marker [{marker}] not found", kind="InvalidMarker")
+        position = order.position_of(marked[0])
+    found: list[View] = []
+    for row in order.scan(selection, position, limit + 1, read):
+        cooperative.let_others()
+        if is_wanted(shown := view(request, row)):
+            found.append(shown)
+        if len(found) > limit:
+            break
+    return _envelope(request, name, found, limit)
 
 
 def matching(request: Request, views: list[dict[str, Any]]) -> list[dict[str, Any]]:
     """The items that match every filter of the query; `enabled` alone means true."""
-    for key in set(request.query) - paging.QUERY.keys():
-        name, _, op = key.partition("__")
-        want = request.query.get(key) or ""
-        if key == "password_expires_at":
-            views = _filter_by_time(views, key, want)
-        else:
-            views = [one for one in views if _matches(one.get(name), want, _COMPARE[op])]
-    return views
+    return list(filter(_filter(request), views))
 
 
-def _filter_by_time(views: list[dict[str, Any]], key: str, condition: str) -> list[dict[str, Any]]:
-    """Return the views whose `key` meets `[operator:]time`, to the second. Raise BadRequest if that is malformed."""
+def _filter(request: Request) -> Callable[[View], bool]:
+    """Return a test for all filters of the query. Raise BadRequest if one is malformed."""
+    tests = [_test(key, request.query.get(key) or "") for key in request.query if key not in paging.QUERY]
+    return lambda one: all(test(one) for test in tests)
+
+
+def _test(key: str, want: str) -> Callable[[View], bool]:
+    if key == "password_expires_at":
+        return _time_test(key, want)
+    name, _, op = key.partition("__")
+    return lambda one: _matches(one.get(name), want, _COMPARE[op])
+
+
+def _time_test(key: str, condition: str) -> Callable[[View], bool]:
+    """Return a test of whether `key` meets `[operator:]time`, to the second. Raise BadRequest if that is malformed."""
     op, _, rest = condition.partition(":")
     try:
         wanted = int(seconds_of(rest if op in _COMPARE_TIMES else condition))
     except ValueError:
         raise BadRequest(f"The filter {key} is not valid. Use a form such as lt:2030-01-31T12:00:00Z.") from None
-    return [one for one in views if one[key] and _COMPARE_TIMES.get(op, eq)(int(seconds_of(one[key])), wanted)]
+    return lambda one: bool(one[key] and _COMPARE_TIMES.get(op, eq)(int(seconds_of(one[key])), wanted))
 
 
 def _matches(have: Any, want: str, compare: Callable[[str, str], bool]) -> bool:

@@ -6,7 +6,7 @@ from typing import Any
 
 from nova0.controller.api.identity import roles
 from nova0.controller.api.identity.bodies import parse
-from nova0.controller.api.identity.listing import REFERENCE, ROLES, collection, filters
+from nova0.controller.api.identity.listing import REFERENCE, ROLES, collection, filters, page
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.identity_tables import RoleRow, TrustRow
@@ -59,8 +59,9 @@ def create(request: Request) -> dict[str, Any]:
 @route("GET", "/OS-TRUST/trusts", needs="any", query=filters(*_PARTIES), returns=_LINKS_RESPONSE)
 def index(request: Request) -> dict[str, Any]:
     """Those that are used up or over, too, so that they can be deleted."""
-    found = service.search(request, **{key: request.query.get(key) for key in _PARTIES})
-    return collection(request, "trusts", [_view(request, *trust) for trust in found])
+    selected = service.search(request, **{key: request.query.get(key) for key in _PARTIES})
+    known = request.store.read(service.roles_by_id)
+    return page(request, "trusts", selected, lambda request, row: _view(request, *service.with_roles(row, known)))
 
 
 @route("GET", "/OS-TRUST/trusts/<trust_id>", needs="any", returns={"trust": dict})

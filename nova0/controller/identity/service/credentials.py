@@ -58,11 +58,12 @@ def create(caller: Caller, wanted: NewCredential) -> CredentialRow:
 
 
 @service_call("identity GET /credentials", needs="any", resource="credential")
-def search(caller: Caller, *, user_id: str | None = None, type: str | None = None) -> list[CredentialRow]:
+def search(caller: Caller, *, user_id: str | None = None, type: str | None = None) -> Any:
+    """Select the matching credentials. Only an administrator can list those of another user."""
     filters = {column: value for column, value in (("user_id", user_id), ("type", type)) if value is not None}
     if not _is_admin(caller):
         _require_owner(caller, "list_credentials", filters.setdefault("user_id", caller.context.user_id))
-    return _list(caller, **filters)
+    return CredentialRow.select().filter(**filters)
 
 
 @service_call("identity GET /credentials/{id}", needs="any", resource="credential")
@@ -106,7 +107,7 @@ def create_ec2(caller: Caller, user_id: str, project_id: str) -> CredentialRow:
 def list_ec2(caller: Caller, user_id: str) -> list[CredentialRow]:
     _require_owner(caller, "ec2_list_credentials", user_id)
     caller.store.read(lambda: users.find(user_id))
-    return _list(caller, user_id=user_id, type="ec2")
+    return caller.store.read(lambda: CredentialRow.where("user_id = ? AND type = 'ec2' ORDER BY id", user_id))
 
 
 @service_call("identity GET /users/{id}/credentials/OS-EC2/{id}", needs="any", resource="credential")
@@ -159,10 +160,6 @@ def _get_ec2(caller: Caller, action: str, user_id: str, access_id: str) -> Crede
     _require_owner(caller, action, user_id)
     row = CredentialRow.get_or_none(id=credentials.ec2_id(access_id), user_id=user_id, type="ec2")
     return row or not_found("credential", access_id)
-
-
-def _list(caller: Caller, **columns: Any) -> list[CredentialRow]:
-    return caller.store.read(lambda: list(CredentialRow.select().filter(**columns).order_by(CredentialRow.id)))
 
 
 def _check_blob(type: str, blob: str, project_id: str | None) -> str | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import uuid
+from typing import Any
 
 from msgspec import UNSET, Struct, UnsetType
 
@@ -67,13 +68,11 @@ def delete_registered(caller: Caller, id: str) -> None:
 
 
 @service_call("identity GET /limits", needs="any", resource="limit")
-def search(caller: Caller, project_id: str | None = None) -> list[LimitRow]:
-    def closure() -> list[LimitRow]:
-        owners = _visible_owners(caller)
-        rows = LimitRow.select().where(LimitRow.owner_id == project_id if project_id else LimitRow.owner_id != "")
-        return list((rows if owners is None else rows.where(LimitRow.owner_id.in_(owners))).order_by(LimitRow.id))
-
-    return caller.store.read(closure)
+def search(caller: Caller, project_id: str | None = None) -> Any:
+    """Select the limits of one project, or of all projects and domains, that the caller may see."""
+    owners = caller.store.read(lambda: _visible_owners(caller))
+    rows = LimitRow.select().where(LimitRow.owner_id == project_id if project_id else LimitRow.owner_id != "")
+    return rows if owners is None else rows.where(LimitRow.owner_id.in_(owners))
 
 
 @service_call("identity GET /limits/{id}", needs="any", resource="limit")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 import uuid
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from nova0.controller import errors
 from nova0.controller.auth import assignments
@@ -59,19 +59,19 @@ def create(caller: Caller, wanted: TrustAttributes) -> Trust:
         attributes.assign(row, wanted, "trustor_user_id", "trustee_user_id", "impersonation", "remaining_uses")
         attributes.apply(row, "trust", wanted, max_bytes=1024)
         row.save(force_insert=True)
-        return _with_roles([row])[0]
+        return with_roles(row, roles_by_id())
 
     return commit(caller, closure)
 
 
 @service_call("identity GET /OS-TRUST/trusts", needs="any", resource="trust")
-def search(caller: Caller, *, trustor_user_id: str | None = None, trustee_user_id: str | None = None) -> list[Trust]:
-    """Return the matching trusts. Expired and exhausted trusts are included, so that they can be deleted."""
+def search(caller: Caller, *, trustor_user_id: str | None = None, trustee_user_id: str | None = None) -> Any:
+    """Select the matching trusts. Expired and exhausted trusts are included, so that they can be deleted."""
     parties = {"trustor_user_id": trustor_user_id, "trustee_user_id": trustee_user_id}
     filters = {column: id for column, id in parties.items() if id is not None}
     if caller.context.user_id not in filters.values():
         access.require(caller, "list_trusts", None)
-    return caller.store.read(lambda: _with_roles(list(TrustRow.select().filter(**filters).order_by(TrustRow.id))))
+    return TrustRow.select().filter(**filters)
 
 
 @service_call("identity GET /OS-TRUST/trusts/{id}", needs="any", resource="trust")
@@ -103,6 +103,16 @@ def delete(caller: Caller, trust_id: str) -> None:
     commit(caller, closure)
 
 
+def roles_by_id() -> dict[str, RoleRow]:
+    """Return all roles for `with_roles`. Call this inside a transaction."""
+    return {role.id: role for role in RoleRow.select()}
+
+
+def with_roles(row: TrustRow, roles: dict[str, RoleRow]) -> Trust:
+    """Return a trust with those of its roles that still exist."""
+    return Trust(row, [roles[id] for id in row.role_ids if id in roles])
+
+
 def _read(caller: Caller, trust_id: str, action: str) -> Trust:
     """Return a usable trust to its trustor, its trustee, or a reader of all domains."""
 
@@ -112,15 +122,10 @@ def _read(caller: Caller, trust_id: str, action: str) -> Trust:
             not_found("trust", trust_id)
         if caller.context.user_id not in (row.trustor_user_id, row.trustee_user_id):
             access.require(caller, action, None)
-        return _with_roles([row])[0]
+        return with_roles(row, roles_by_id())
 
     return caller.store.read(closure)
 
 
 def _is_usable(row: TrustRow) -> bool:
     return row.remaining_uses != 0 and not (row.expires_at and row.expires_at < time.time())
-
-
-def _with_roles(rows: list[TrustRow]) -> list[Trust]:
-    known = {role.id: role for role in RoleRow.select()}
-    return [Trust(row, [known[id] for id in row.role_ids if id in known]) for row in rows]
