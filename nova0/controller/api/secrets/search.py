@@ -64,15 +64,14 @@ def secrets(request: Request) -> list[Any]:
     return found
 
 
-def order(request: Request) -> list[Any]:
+def order(request: Request) -> list[tuple[Any, str]]:
     found = []
     for part in filter(None, (request.query.get("sort") or "").split(",")):
         key, _, direction = part.partition(":")
         if key not in (*_SORT_KEYS, "status") or direction not in ("", "asc", "desc"):
             raise BadRequest(f"sort accepts {', '.join(_SORT_KEYS)} and status, each with an optional :asc or :desc.")
         if key != "status":  # All secrets have the same status.
-            field = _SORT_KEYS[key]
-            found.append(field.desc(nulls="LAST") if direction == "desc" else field.asc(nulls="FIRST"))
+            found.append((_SORT_KEYS[key], direction or "asc"))
     return found
 
 

@@ -6,8 +6,9 @@ from collections.abc import Sequence
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from nova0.controller.api import paging
 from nova0.controller.api.request import Answer, Request
+from nova0.controller.db.sql.pages import Order
+from nova0.controller.errors import ApiError
 from nova0.controller.formats.times import iso_z
 from nova0.controller.secrets import access
 from nova0.controller.secrets.tables import ContainerRow, Row, SecretRow
@@ -65,32 +66,43 @@ def view(request: Request, row: Row) -> dict[str, Any]:
     }
 
 
-def page_of_rows(request: Request, key: str, conditions: Sequence[Any], order: Sequence[Any] = ()) -> dict[str, Any]:
-    """Return the requested page of the secrets or the containers that meet the SQL conditions.
+def page_of_rows(
+    request: Request, key: str, conditions: Sequence[Any], keys: Sequence[tuple[Any, str]] = ()
+) -> dict[str, Any]:
+    """Return the requested page of the secrets or the containers that meet the SQL conditions, sorted by `keys`.
 
-    The link to the next page names its first item, so a client that deletes while it lists skips nothing.
+    The link to the next page names its first item, so a client that deletes while it lists skips nothing. A marker
+    takes precedence, because openstacksdk sends one after the last page, and would otherwise get that page again.
     """
     table: Any = table_of(request)
     (offset, limit), marker = _window(request), request.query.get("marker")
     first_offset, _, first = (request.query.get("first") or "").partition(".")
     first = first if first_offset == str(offset) else ""  # A client may reuse a link with another offset.
+    selected = table.select(*(one for one in table._meta.sorted_fields if one.name not in ("sealed", "metadata")))
+    selected = selected.where(*conditions)
+    order = Order([*keys, (table.created_at, "asc"), (table.id, "asc")], table.id)
 
-    def read() -> tuple[list[Row], int, list[str]]:
-        query = table.select(table.id).where(*conditions).order_by(*order, table.created_at, table.id)
-        ids = [id for (id,) in query.tuples()]
-        start = ids.index(first) if first in ids else offset
-        if marker:  # Openstacksdk sends one after the last page, and would otherwise get that page again.
-            last = marker.rpartition("/")[2]
-            was_deleted = first and last not in ids
-            start = len(ids) - (0 if was_deleted else len(paging.after_marker(ids, last, str)))
-        columns = [one for one in table._meta.sorted_fields if one.name not in ("sealed", "metadata")]
-        return list(query.select(*columns).offset(start).limit(limit)), start, ids
+    def read() -> tuple[list[Row], int, int]:
+        """Return up to one row more than the page has, the offset of the first of them, and the length of the list."""
+        id = marker.rpartition("/")[2] if marker else first
+        if id and (row := selected.where(table.id == id).first()):
+            position = order.position_of(row)
+            before, following = order.reversed().after(selected, position).count(), order.after(selected, position)
+            rows, total = list(following.limit(limit + 1)), before + 1 + following.count()
+            return (rows, before + 1, total) if marker else ([row, *rows[:limit]], before, total)
+        total = selected.count()
+        if marker and first:  # The client has deleted the marker's row.
+            return [], total, total
+        if marker and id:
+            raise ApiError(400, f"marker [{id}] not found", kind="InvalidMarker")
+        start = 0 if marker else offset
+        return list(order.after(selected, None).offset(start).limit(limit + 1)), start, total
 
-    rows, start, ids = request.store.read(read)
-    links = _navigation(request, start, limit, len(ids))
+    rows, start, total = request.store.read(read)
+    links = _navigation(request, start, limit, total)
     if "next" in links:
-        links["next"] = links["next"].replace("?", f"?first={start + limit}.{ids[start + limit]}&", 1)
-    return {key: [view(request, row) for row in rows]} | links
+        links["next"] = links["next"].replace("?", f"?first={start + limit}.{rows[limit].id}&", 1)
+    return {key: [view(request, row) for row in rows[:limit]]} | links
 
 
 def page_of_list(request: Request, key: str, items: list[Any]) -> dict[str, Any]:
