@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from functools import partial
 from typing import Any
 
@@ -13,6 +13,7 @@ from nova0.controller.api.request import Query, Request
 from nova0.controller.balancer.kinds import Kind
 from nova0.controller.balancer.service import Window
 from nova0.controller.balancer.settings import Values
+from nova0.controller.db.sql.pages import GROWTH
 from nova0.controller.errors import BadRequest
 from nova0.controller.formats import validation as v
 
@@ -62,24 +63,28 @@ def selected(request: Request, item: Values) -> Values:
     return {name: value for name, value in item.items() if name in names} if names else item
 
 
-def window(query: Query) -> Window | None:
-    """Return the part of the list that `page` needs, or None if it needs all to filter or sort them."""
-    limit, is_reversed = paging.network_window(query)
-    if limit > paging.MAX_LIMIT or not set(query) <= {"limit", "marker", "page_reverse", "fields"}:
-        return None
-    return Window(query.get("marker"), limit + 1, is_reversed)
+def read_enough(query: Query, read: Callable[[Window | None], list[Values]]) -> list[Values]:
+    """Return the part of a list that `page` needs. `read` returns a window of the list, or all of it for None.
+
+    The attributes are computed or stored as JSON, so SQL cannot filter or sort by them. The window therefore grows
+    until it has enough matches, and a sorted list is read whole.
+    """
+    (limit, is_reversed), marker = paging.network_window(query), query.get("marker")
+    is_sorted = any(name in query for name in ("sort", "sort_key", "sort_dir"))
+    size = limit + 1
+    while size <= paging.MAX_LIMIT + 1 and not is_sorted:
+        items = read(Window(marker, size, is_reversed))
+        if len(items) - bool(marker) < size or len(_matching(query, items)) - bool(marker) > limit:
+            return items
+        size *= GROWTH
+    return read(None)
 
 
 def page(request: Request, name: str, items: list[Values], key: str = "id") -> Values:
     """Return the response for a list. Each other query parameter must equal an attribute."""
-    query, attributes = request.query, items[0].keys() if items else None
-    if attributes:
-        for parameter in query:
-            if test := _TAG_TESTS.get(parameter):
-                items = [one for one in items if test(set(_words(query, parameter)), set(one.get("tags", ())))]
-            elif parameter not in QUERY:
-                attribute = _attribute(parameter, attributes)
-                items = [one for one in items if any(_equals(one[attribute], text) for text in query.all(parameter))]
+    query = request.query
+    if items:
+        attributes, items = items[0].keys(), _matching(query, items)
         for attribute, direction in reversed(_order(query)):
             items.sort(key=partial(_sort_key, _attribute(attribute, attributes)), reverse=direction == "desc")
     limit, is_reversed = paging.network_window(query)
@@ -88,6 +93,18 @@ def page(request: Request, name: str, items: list[Values], key: str = "id") -> V
     return {f"{name}_links": []} | paging.network_page(
         request, name, {one[key]: selected(request, one) for one in shown}, more
     )
+
+
+def _matching(query: Query, items: list[Values]) -> list[Values]:
+    """Return the items that pass the query's filters. The first item, which must exist, defines the attributes."""
+    attributes = items[0].keys()
+    for parameter in query:
+        if test := _TAG_TESTS.get(parameter):
+            items = [one for one in items if test(set(_words(query, parameter)), set(one.get("tags", ())))]
+        elif parameter not in QUERY:
+            attribute = _attribute(parameter, attributes)
+            items = [one for one in items if any(_equals(one[attribute], text) for text in query.all(parameter))]
+    return items
 
 
 def _words(query: Query, name: str) -> list[str]:

@@ -23,15 +23,16 @@ class _Collection:
         @route("GET", kind.path, query=listing.QUERY, query_open=True, returns={plural: list})
         def index(request: Request, parent_id: str = "") -> dict[str, Any]:
             balancer_ids = request.query.all("loadbalancer_id")
-            found = service.visible(
+            read = partial(
+                service.visible,
                 request,
                 kind,
                 partial(views.resource, request),
                 parent_id=parent_id,
                 project_id=request.query.get("project_id") or "",
                 balancer_id=balancer_ids[0] if len(balancer_ids) == 1 else "",
-                window=listing.window(request.query),
             )
+            found = read() if parent_id else listing.read_enough(request.query, lambda window: read(window=window))
             return listing.page(request, plural, found)
 
         @route("POST", kind.path, needs="member", success=201, also=(501,), takes=takes, returns=returns)
