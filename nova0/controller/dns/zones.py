@@ -23,6 +23,13 @@ def visibility(caller: Caller) -> tuple[str, list[str]]:
     return ("TRUE", []) if caller.context.is_admin else (f"(project_id = ? OR {shared})", [caller.project_id] * 2)
 
 
+def listable(caller: Caller) -> tuple[str, list[str]]:
+    """Return the same zones as `visibility`, with a condition that one index can page if no zone is shared."""
+    if caller.context.is_admin or ZoneShareRow.where("target_project_id = ? LIMIT 1", caller.project_id):
+        return visibility(caller)
+    return "project_id = ?", [caller.project_id]
+
+
 def visible(caller: Caller, id: str) -> ZoneRow:
     condition, values = visibility(caller)
     if not (rows := ZoneRow.where(f"id = ? AND {condition}", id, *values)):

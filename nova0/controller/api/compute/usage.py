@@ -84,9 +84,10 @@ def _page(
     spans: list[Span] = []
     while len(spans) <= limit:
         after = spans[-1].uuid if spans else marker
-        piece = request.store.read(partial(usage.of_servers, start, stop, project_id, after))
+        size = min(usage.AT_ONCE, limit + 1 - len(spans))
+        piece = request.store.read(partial(usage.of_servers, start, stop, project_id, after, size))
         spans += piece
-        if len(piece) < usage.AT_ONCE:
+        if len(piece) < size:
             break
     page, more = paging.cut(spans, limit)
     last = page[-1].uuid if page else ""

@@ -82,7 +82,8 @@ _SUBNET_RESPONSE = {
 
 def views(rows: list[SubnetRow]) -> list[dict[str, Any]]:
     """Return the views of subnets. The caller must be in a transaction."""
-    external = {row.id for row in NetworkRow.select(NetworkRow.id).where(NetworkRow.external)}
+    networks = NetworkRow.select(NetworkRow.id).where(NetworkRow.id.in_({row.network_id for row in rows}))
+    external = {row.id for row in networks.where(NetworkRow.external)}
     return [_view(row, row.network_id in external) for row in rows]
 
 

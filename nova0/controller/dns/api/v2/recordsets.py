@@ -37,13 +37,14 @@ _FILTERS = listing.columns("name", "type", "ttl", "description") | {
 @route("GET", _PATH, **listing.declared("recordsets", _FILTERS))
 @route("GET", "/recordsets", **listing.declared("recordsets", _FILTERS))
 def index(request: Request, zone_id: str = "") -> dict[str, Any]:
-    where, values = (
-        ("id = ?", [request.store.read(lambda: zones.visible(request, zone_id)).id])
-        if zone_id
-        else zones.visibility(request)
-    )
+    if zone_id:
+        where, values = "zone_id = ?", [request.store.read(lambda: zones.visible(request, zone_id)).id]
+    elif request.context.is_admin:
+        where, values = "TRUE", []
+    else:
+        where, values = zones.visibility(request)
+        where = f"zone_id IN (SELECT id FROM dns_zone WHERE {where})"  # noqa: S608
     zone_of = cache(partial(ZoneRow.known, "id"))
-    where = f"zone_id IN (SELECT id FROM dns_zone WHERE {where})"  # noqa: S608
     return listing.page(
         request,
         "recordsets",

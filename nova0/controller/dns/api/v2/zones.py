@@ -38,7 +38,8 @@ def progress(zone: ZoneRow, row: ZoneRow | RecordSetRow) -> dict[str, str]:
 
 @route("GET", "/zones", **listing.declared("zones", _FILTERS))
 def index(request: Request) -> dict[str, Any]:
-    return listing.page(request, "zones", ZoneRow, _FILTERS, partial(_view, request), *zones.visibility(request))
+    where, values = request.store.read(lambda: zones.listable(request))
+    return listing.page(request, "zones", ZoneRow, _FILTERS, partial(_view, request), where, values)
 
 
 @route("GET", "/zones/<zone_id>", returns=RESOURCE)
