@@ -30,16 +30,24 @@ from reports import measured, save_report
 
 sys.path[:0] = [str(ROOT), str(ROOT / "tests/api")]
 
-from served import served
-from test_page_cost import PAGES, crowd_with
+from served import login, served
+from test_budget import Crowd, crowd_of
 
+from nova0.controller.db.compute_tables import ActionRow
 from nova0.controller.db.operation_tables import FactRow
+from nova0.controller.db.sql.connection import DATABASE
 from tests import stores
 from tests.postgresql import children
 from tests.unit.conductor.conftest import ScriptedHost
 
 ROUNDS, PAGE_ROUNDS, BOOTS, IN_FLIGHT, LOAD_S = 3, 60, 50, 16, 4
 RELATIVE = ", relative to SQLite"  # The cloud and api benchmarks report the absolute values of these rows.
+PAGES = {
+    "servers": "/v2.1/servers/detail",
+    "ports": "/network/v2.0/ports",
+    "images": "/image/v2/images",
+    "instanceActions": "/v2.1/servers/{}/os-instance-actions",
+}
 Figures = Iterator[tuple[str, str, float]]  # what, its goal, one measurement
 
 
@@ -49,10 +57,19 @@ def timed_ms(function, *args) -> float:
     return (time.perf_counter() - began) * 1000
 
 
+def crowd_with(folder: Path, count: int) -> Crowd:
+    """Return a cloud in which the project demo has `count` rows in each of PAGES."""
+    crowd = crowd_of(folder, count, 1, 1, images=count)
+    crowd.store.write(ActionRow.update(instance_uuid=crowd.servers[0]).execute)
+    crowd.store.maintain(lambda: DATABASE.update_statistics())
+    crowd.ask("POST", "/identity/v3/auth/tokens", login("demo", "demo"))
+    return crowd
+
+
 def pages(folder: Path) -> Figures:
     few, many = crowd_with(folder / "few", 100), crowd_with(folder / "many", 10_000)
     with closing(few.store), closing(many.store):
-        for _, (name, (path, _)) in itertools.product(range(PAGE_ROUNDS), PAGES.items()):
+        for _, (name, path) in itertools.product(range(PAGE_ROUNDS), PAGES.items()):
             short, long = (timed_ms(one.ask, "GET", path.format(one.servers[0]) + "?limit=100") for one in (few, many))
             yield f"time to list 100 of 10,000 {name}, relative to 100 of 100", "≤ 1.3", long / short
 

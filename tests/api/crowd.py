@@ -33,7 +33,7 @@ def fill(where: factory.Location, *, servers: int, hosts: list[str], images: int
     [first_vni] = base.execute_sql("SELECT coalesce(max(vni), 1000) + 1 FROM network").fetchone()
     [demo] = base.execute_sql("SELECT id FROM project WHERE name = 'demo'").fetchone()
     owners = [demo, *(uuid.UUID(int=chance.getrandbits(128)).hex for _ in range(projects - 1))]
-    rows = _Rows(base)
+    rows = Rows(base)
     for number, owner in enumerate(owners[1:]):
         rows.add("project", id=owner, name=f"p{number}", domain_id="default", description="", enabled=True, tags="[]",
                  created_at=BORN)  # fmt: skip
@@ -135,7 +135,7 @@ def fill(where: factory.Location, *, servers: int, hosts: list[str], images: int
     return made
 
 
-class _Rows:
+class Rows:
     """Rows by table, written together."""
 
     def __init__(self, base: Connection) -> None:
