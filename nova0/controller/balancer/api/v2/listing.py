@@ -63,16 +63,16 @@ def selected(request: Request, item: Values) -> Values:
     return {name: value for name, value in item.items() if name in names} if names else item
 
 
-def read_enough(query: Query, read: Callable[[Window | None], list[Values]]) -> list[Values]:
+def read_enough(query: Query, read: Callable[[Window | None], list[Values]], *, whole: bool) -> list[Values]:
     """Return the part of a list that `page` needs. `read` returns a window of the list, or all of it for None.
 
     The attributes are computed or stored as JSON, so SQL cannot filter or sort by them. The window therefore grows
-    until it has enough matches, and a sorted list is read whole.
+    until it has enough matches, and a sorted list is read whole. Set `whole` if `read` does not support windows.
     """
     (limit, is_reversed), marker = paging.network_window(query), query.get("marker")
-    is_sorted = any(name in query for name in ("sort", "sort_key", "sort_dir"))
+    whole |= any(name in query for name in ("sort", "sort_key", "sort_dir"))
     size = limit + 1
-    while size <= paging.MAX_LIMIT + 1 and not is_sorted:
+    while size <= paging.MAX_LIMIT + 1 and not whole:
         items = read(Window(marker, size, is_reversed))
         if len(items) - bool(marker) < size or len(_matching(query, items)) - bool(marker) > limit:
             return items

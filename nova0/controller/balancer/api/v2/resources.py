@@ -32,7 +32,7 @@ class _Collection:
                 project_id=request.query.get("project_id") or "",
                 balancer_id=balancer_ids[0] if len(balancer_ids) == 1 else "",
             )
-            found = read() if parent_id else listing.read_enough(request.query, lambda window: read(window=window))
+            found = listing.read_enough(request.query, lambda window: read(window=window), whole=bool(parent_id))
             return listing.page(request, plural, found)
 
         @route("POST", kind.path, needs="member", success=201, also=(501,), takes=takes, returns=returns)
