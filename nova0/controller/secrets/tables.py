@@ -36,7 +36,6 @@ class SecretRow(Table):
 
     class Meta:
         table_name = "secret"
-        indexes = ((("project_id", "created_at", "id"), False),)
 
 
 class ContainerRow(Table):
@@ -60,7 +59,11 @@ class ContainerRow(Table):
 
     class Meta:
         table_name = "secret_container"
-        indexes = ((("project_id", "created_at", "id"), False),)
 
+
+# Each page reports a total, so these indexes also have the columns that decide whether a row is listed.
+_PAGE = ("project_id", "created_at", "id", "is_private", "creator_id")
+SecretRow.add_index(*(getattr(SecretRow, name) for name in (*_PAGE, "expires_at")), name="secret_page")
+ContainerRow.add_index(*(getattr(ContainerRow, name) for name in _PAGE), name="secret_container_page")
 
 Row = SecretRow | ContainerRow

@@ -48,9 +48,10 @@ CREATE INDEX "dns_recordset_zone_id_created_at_id" ON "dns_recordset" ("zone_id"
 CREATE INDEX "dns_share_zone_id_created_at_id" ON "dns_share" ("zone_id", "created_at", "id");
 CREATE INDEX "dns_task_kind_created_at_id" ON "dns_task" ("kind", "created_at", "id");
 DROP INDEX "secret_project_id";
-CREATE INDEX "secret_project_id_created_at_id" ON "secret" ("project_id", "created_at", "id");
+CREATE INDEX "secret_page" ON "secret" ("project_id", "created_at", "id", "is_private", "creator_id", "expires_at");
 DROP INDEX "secret_container_project_id";
-CREATE INDEX "secret_container_project_id_created_at_id" ON "secret_container" ("project_id", "created_at", "id");
+CREATE INDEX "secret_container_page"
+    ON "secret_container" ("project_id", "created_at", "id", "is_private", "creator_id");
 DROP INDEX "past_instance_project_id";
 CREATE INDEX "past_instance_project_id_uuid" ON "past_instance" ("project_id", "uuid");
 CREATE INDEX "instance_usage" ON "instance" ("project_id", "uuid") WHERE "launched_at" IS NOT NULL;
