@@ -21,7 +21,7 @@ from nova0.controller.identity.credentials import Vault
 from nova0.objects.network.dns import MAX_FORWARDERS, DnsPlan, TsigKey, Zone, ZoneFile, ZoneVersion
 
 _COLUMNS = ("id", "name", "project_id", "serial", "created_at", "updated_at", "reports")
-_RECORD_SETS = 'SELECT name, coalesce(ttl, ?), "type", wire FROM dns_recordset WHERE zone_id = ?'
+_RECORD_SETS = 'SELECT name, coalesce(ttl, ?), "type", wire FROM dns_recordset WHERE zone_id = ? ORDER BY name, "type"'
 
 
 def plan(host: str, alive: set[str], evicted: set[str], state_dir: Path) -> DnsPlan:
