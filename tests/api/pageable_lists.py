@@ -90,7 +90,12 @@ LISTINGS = [
     ),
     Listing("/volume/v3/volumes", "volumes.id", "metadata={'tier':'gold'}"),
     Listing("/volume/v3/os-volume-transfer", "transfers.id"),
-    Listing("/volume/v3/messages", "messages.id", "all_tenants=1&message_level=ERROR", "admin"),
+    Listing(
+        "/volume/v3/messages",
+        "messages.id",
+        "all_tenants=1&resource_type=VOLUME",
+        "admin",
+    ),
     Listing("/volume/v3/qos-specs", "qos_specs.id", user="admin"),
     *(
         Listing(f"/identity/v3/{name}", f"{name}.id", user="admin")
@@ -123,6 +128,7 @@ NOT_MEASURED = {
         f"{_NETWORK}/ports/<id>/bindings",
         "/volume/v3/scheduler-stats/get_pools",
     ),
+    "The list has the disks of one server.": ("/v2.1/servers/<server_id>/os-volume_attachments",),
     "The entries are constants.": (
         f"{_NETWORK}/availability_zones",
         f"{_LBAAS}/providers",
@@ -142,7 +148,6 @@ NOT_MEASURED = {
         ),
     ),
     "A constant in the code limits the list to 1,000 entries or fewer.": (
-        "/v2.1/servers/<server_id>/os-volume_attachments",
         "/identity/v3/users/<user_id>/application_credentials",
         "/identity/v3/users/<user_id>/access_rules",
         f"{_NETWORK}/qos/policies/<policy_id>/bandwidth_limit_rules",
@@ -274,7 +279,9 @@ class _Filler:
         self._add(volume.VolumeBackupRow, volume_id=ids, size_gb=1, store="file")
         self._add(volume.VolumeAttachmentRow, volume_id=ids)
         self._add(volume_types.VolumeTransferRow, volume_id=ids, key_hash="")
-        self._add(volume_types.VolumeMessageRow, resource_type="VOLUME", resource_id=ids, action="create", text="")
+        self._add(
+            volume_types.VolumeMessageRow, resource_type="VOLUME", resource_id=ids, action="create volume", text=""
+        )
         self._add(volume_types.VolumeQosRow, consumer="both")
 
     def _networks(self) -> dict[str, str]:

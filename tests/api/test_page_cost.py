@@ -102,6 +102,16 @@ def test_a_filter_in_python_finds_matches_beyond_the_rows_that_it_reads_first(tm
             assert found == expected and 2 < len(found) < 20, listing.name
 
 
+def test_messages_are_filtered_by_the_values_that_they_show(tmp_path):
+    lists = Lists(tmp_path, 3)
+    messages = Listing("/volume/v3/messages", "messages.id")
+    with closing(lists.crowd.store):
+        shown = msgspec.json.decode(lists.get(messages))["messages"][0]
+        for name in ("resource_uuid", "resource_type", "event_id", "request_id", "message_level"):
+            assert shown["id"] in lists.markers(messages._replace(query=f"{name}={shown[name]}")), name
+            assert lists.markers(messages._replace(query=f"{name}=other")) == [], name
+
+
 def test_each_pageable_list_is_measured_or_has_a_reason():
     handlers = {
         mount.path + route.path: route.function
