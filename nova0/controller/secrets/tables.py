@@ -14,7 +14,7 @@ class SecretRow(Table):
     noun = "Secret"
 
     id = CharField(primary_key=True, default=new_id)
-    project_id = CharField(index=True)
+    project_id = CharField()
     creator_id = CharField()
     name = CharField(null=True)
     secret_type = CharField(default="opaque")
@@ -44,7 +44,7 @@ class ContainerRow(Table):
     noun = "Container"
 
     id = CharField(primary_key=True, default=new_id)
-    project_id = CharField(index=True)
+    project_id = CharField()
     creator_id = CharField()
     name = CharField(null=True)
     type = CharField()
@@ -60,5 +60,10 @@ class ContainerRow(Table):
     class Meta:
         table_name = "secret_container"
 
+
+# Each page reports a total, so these indexes also have the columns that decide whether a row is listed.
+_PAGE = ("project_id", "created_at", "id", "is_private", "creator_id")
+SecretRow.add_index(*(getattr(SecretRow, name) for name in (*_PAGE, "expires_at")), name="secret_page")
+ContainerRow.add_index(*(getattr(ContainerRow, name) for name in _PAGE), name="secret_container_page")
 
 Row = SecretRow | ContainerRow
