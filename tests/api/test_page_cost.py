@@ -7,6 +7,7 @@ from unittest.mock import patch
 from urllib.parse import urlencode
 
 import msgspec
+import pytest
 from pageable_lists import LISTINGS, NOT_MEASURED, PAGE, Listing, Lists
 from served import login
 from test_budget import crowd_of
@@ -85,6 +86,7 @@ def test_a_page_of_many_rows_reads_no_more_than_one_of_few(tmp_path):
     assert not grown, "\n".join(grown)
 
 
+@pytest.mark.postgresql
 def test_a_filter_in_python_finds_matches_beyond_the_rows_that_it_reads_first(tmp_path):
     lists = Lists(tmp_path, 100)
     balancers = Listing("/load-balancer/v2/lbaas/loadbalancers", "loadbalancers.id")
@@ -102,6 +104,7 @@ def test_a_filter_in_python_finds_matches_beyond_the_rows_that_it_reads_first(tm
             assert found == expected and 2 < len(found) < 20, listing.name
 
 
+@pytest.mark.postgresql
 def test_messages_are_filtered_by_the_values_that_they_show(tmp_path):
     lists = Lists(tmp_path, 3)
     messages = Listing("/volume/v3/messages", "messages.id")
