@@ -8,7 +8,7 @@ import socket
 import struct
 import sys
 
-from nova0.system import mounts
+from nova0.system import mounts, sandbox
 
 _SIOCSIFFLAGS, _IFF_UP = 0x8914, 1
 
@@ -20,7 +20,7 @@ def main(channel: str, *command: str) -> None:
         listener = socket.socket()
         fcntl.ioctl(listener, _SIOCSIFFLAGS, struct.pack("16sH22x", b"lo", _IFF_UP))
     except OSError as error:
-        sys.exit(f"the controller cannot create a network namespace: {error.strerror}")
+        sys.exit(f"the controller cannot create a network namespace ({error.strerror}): {sandbox.namespace_remedy()}")
     listener.bind(("127.0.0.1", 0))
     listener.listen()
     with socket.socket(fileno=int(channel)) as parent:

@@ -162,7 +162,8 @@ class TestUml(Supervised):
 
     def test_the_kernel_runs_as_its_own_user_without_the_hosts_files_and_network(self, driver, tmp_path):
         guest = driver.guest(self.booted(driver, tmp_path).uuid)
-        kernel = Path(f"/proc/{machine.child_of(machine.child_of(machine.child_of(guest.monitor)))}")
+        shell = machine.child_of(guest.monitor)
+        kernel = Path("/proc", Path(f"/proc/{shell}/task/{shell}/children").read_text().split()[-1])
         status = dict(line.split(":\t", 1) for line in (kernel / "status").read_text().splitlines() if ":\t" in line)
         assert status["Uid"].split() == [str(driver.first_id_of(guest))] * 4
         assert int(status["CapEff"], 16) == 0 and status["NoNewPrivs"] == "1"

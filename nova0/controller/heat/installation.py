@@ -10,10 +10,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from nova0.system import atomic_file
+from nova0.system import atomic_file, programs, sandbox
 from nova0.system.packages import install_hint
 
 VERSION = "27.0.1"
+UID = 65531  # Heat runs as this user. Debian reserves the ID, so no account has it.
 REQUIREMENTS = Path(__file__).with_name("requirements.txt")
 _MARK = f"heat-{VERSION}-{sys.implementation.cache_tag}"
 
@@ -130,7 +131,12 @@ def _locked(state_dir: Path) -> Iterator[None]:
 
 
 def _missing_sandbox() -> str:
-    return "" if shutil.which("bwrap") else f"Heat's sandbox needs bubblewrap: {install_hint('bubblewrap')}"
+    """Try the sandbox, and return the cause and the remedy if it fails."""
+    if not shutil.which("bwrap"):
+        return f"Heat's sandbox needs bubblewrap: {install_hint('bubblewrap')}"
+    done = programs.run(sandbox.command(UID, [], ["true"]))
+    cause = done.stderr.strip().rpartition("\n")[2]
+    return f"Heat's sandbox cannot start ({cause}): {sandbox.namespace_remedy()}" if done.returncode else ""
 
 
 def _run(command: list[str], remedy: str) -> None:

@@ -11,8 +11,9 @@ from nova0.controller.heat import accounts, installation
 from nova0.controller.heat.runner.database import BLOCK_BYTES, MAX_BLOCKS
 from nova0.controller.identity.access import STACK_DOMAIN_ID
 from nova0.controller.services import Services
+from nova0.system import sandbox
 
-UID = 65531  # Debian reserves this ID, so no account has it.
+UID = installation.UID
 MAX_MEMORY_BYTES = 3 << 30  # This includes the reserved stacks of all threads.
 MAX_STACKS_PER_PROJECT = 100
 API_SOCKET, CLOUD_SOCKET = "run/heat.sock", "run/heat-cloud.sock"
@@ -20,12 +21,8 @@ API_SOCKET, CLOUD_SOCKET = "run/heat.sock", "run/heat-cloud.sock"
 
 def command(state_dir: Path) -> list[str]:
     """Return a command that starts the runner without a network, privileges or the files of the cloud."""
-    words = ["bwrap", "--die-with-parent", "--new-session", "--hostname", "heat", "--cap-drop", "ALL"]
-    words += [f"--unshare-{kind}" for kind in ("pid", "ipc", "net", "uts")]
-    words += ["--dev", "/dev", "--proc", "/proc"]
+    words = ["--hostname", "heat"]
     words += ["--size", str(3 * BLOCK_BYTES * MAX_BLOCKS), "--perms", "1777", "--tmpfs", "/scratch"]
-    for path in ("/usr", "/bin", "/lib", "/lib64"):
-        words += ["--symlink", os.readlink(path), path] if os.path.islink(path) else ["--ro-bind-try", path, path]
     environment = installation.directory(state_dir)
     python = Path(sys.executable).resolve()
     mounts = {
@@ -38,15 +35,10 @@ def command(state_dir: Path) -> list[str]:
     for inside, outside in mounts.items():
         words += ["--dir", str(inside.parent), "--ro-bind", str(outside), str(inside)]
     packages = f"/addon/env/lib/python3.{sys.version_info.minor}/site-packages"
-    words += ["--remount-ro", "/", "--chdir", "/scratch", "--clearenv"]
-    variables = {"PATH": os.defpath, "HOME": "/scratch", "TMPDIR": "/scratch", "PYTHONPATH": f"/addon:{packages}"}
-    for name, value in (variables | {"MALLOC_ARENA_MAX": "2"}).items():
-        words += ["--setenv", name, value]
-    if os.geteuid() == 0:
-        words += ["--cap-add", "CAP_SETUID", "--cap-add", "CAP_SETGID"]
-        words += ["setpriv", f"--reuid={UID}", f"--regid={UID}", "--clear-groups", "--inh-caps=-all"]
-    words += ["prlimit", f"--data={MAX_MEMORY_BYTES}", "--core=0", "choom", "-n", "800", "--"]
-    return [*words, str(python), "-S", "-c", "from runner.main import main; main()"]
+    words += ["--remount-ro", "/", "--chdir", "/scratch"]
+    program = ["env", "-i", f"PATH={os.defpath}", "HOME=/scratch", "TMPDIR=/scratch", f"PYTHONPATH=/addon:{packages}"]
+    program += ["MALLOC_ARENA_MAX=2", "prlimit", f"--data={MAX_MEMORY_BYTES}", "--core=0", "choom", "-n", "800", "--"]
+    return sandbox.command(UID, words, [*program, str(python), "-S", "-c", "from runner.main import main; main()"])
 
 
 def settings(services: Services, password: str, key: str) -> dict[str, Any]:

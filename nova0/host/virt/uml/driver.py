@@ -10,6 +10,7 @@ import os
 import re
 import signal
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import ClassVar
 
@@ -23,7 +24,7 @@ from nova0.objects.errors import DriverError, ImageUnusable
 from nova0.objects.host import HostState
 from nova0.objects.instance import Instance, blank_prefix
 from nova0.objects.network.topology import Port
-from nova0.system import atomic_file
+from nova0.system import atomic_file, sandbox
 from nova0.system.threads import offload
 
 MCONSOLE_TIMEOUT_S = 30.0
@@ -64,6 +65,15 @@ class UmlDriver(SupervisedDriver):
     first_id: ClassVar[int] = 0x7FF0_0000  # This is above the range of the lxc driver.
     ids_per_guest: ClassVar[int] = 1
     _version = "0"
+
+    def check(self) -> None:
+        super().check()
+        try:
+            machine.run(*sandbox.command(self.first_id, [], ["true"]))
+        except DriverError as error:
+            raise DriverError(
+                f"{self.host}: the sandbox of guests cannot start ({error.message}): {sandbox.namespace_remedy()}"
+            ) from None
 
     def open(self) -> list[str]:
         notes = super().open()
@@ -127,9 +137,12 @@ class UmlDriver(SupervisedDriver):
 
     def _sandbox(self, guest: Guest) -> int:
         """Return the ID of the first process of the guest's PID namespace."""
-        if not (pid := machine.child_of(machine.child_of(guest.monitor))):
-            raise DriverError("the guest is not running")
-        return pid
+        pid, own = guest.monitor, os.readlink("/proc/self/ns/pid")
+        with suppress(OSError):
+            while pid := machine.child_of(pid):  # The depth is smaller for a guest that an earlier release started.
+                if os.readlink(f"/proc/{pid}/ns/pid") != own:
+                    return pid
+        raise DriverError("the guest is not running")
 
     def _mconsole(self, guest: Guest, request: str) -> None:
         """Send a request from inside the sandbox, because the guest controls the socket and its directory."""

@@ -11,6 +11,7 @@ import fcntl
 import os
 import struct
 import sys
+from pathlib import Path
 
 MCONSOLE = "/tmp/guest/mconsole"  # noqa: S108 - This path is inside the sandbox.
 _TUNSETIFF, _IFF_TAP, _IFF_NO_PI = 0x400454CA, 0x0002, 0x1000
@@ -26,11 +27,9 @@ def _open_tap(name: str) -> int:
 
 
 def main(uid: str, arguments: list[str]) -> None:
-    sandbox = ["bwrap", "--die-with-parent", "--new-session", "--unshare-pid", "--unshare-ipc", "--unshare-net"]
-    sandbox += ["--unshare-uts", "--cap-drop", "ALL", "--cap-add", "CAP_SETUID", "--cap-add", "CAP_SETGID"]
-    for path in ("/usr", "/bin", "/lib", "/lib64"):
-        sandbox += ["--symlink", os.readlink(path), path] if os.path.islink(path) else ["--ro-bind-try", path, path]
-    sandbox += ["--dev", "/dev", "--proc", "/proc", "--chdir", "/"]
+    from nova0.system.sandbox import execute
+
+    sandbox: list[str] = []
     kernel, memory_mb = ["umid=guest", "uml_dir=/tmp"], 0
     for argument in arguments:
         name, _, value = argument.partition("=")
@@ -46,10 +45,10 @@ def main(uid: str, arguments: list[str]) -> None:
         kernel.append(argument)
     # The kernel keeps the guest's memory in a file in TMPDIR.
     sandbox += ["--size", str((memory_mb + 16) << 20), "--perms", "1777", "--tmpfs", "/tmp"]  # noqa: S108
-    sandbox += ["--setenv", "TMPDIR", "/tmp", "--setenv", "HOME", "/tmp"]  # noqa: S108
-    user = ["setpriv", "--reuid", uid, "--regid", uid, "--clear-groups", "--no-new-privs"]
-    os.execvp("bwrap", [*sandbox, *user, "bash", "-c", _RUN, "bash", *kernel])  # noqa: S606
+    variables = ["TMPDIR=/tmp", "HOME=/tmp", "LC_ALL=C"]
+    execute(int(uid), sandbox, ["env", *variables, "bash", "-c", _RUN, "bash", *kernel])
 
 
 if __name__ == "__main__":
+    sys.path.append(str(Path(__file__).parents[4]))
     main(sys.argv[1], sys.argv[2:])
