@@ -99,6 +99,8 @@ host_packages() {
     if [ ! -S /run/libvirt/libvirt-sock ] && [ ! -S /run/libvirt/virtqemud-sock ]; then
         printf '%s ' libvirt-daemon libvirt-daemon-driver-qemu
     fi
+    # Other distributions need mmdebstrap to find Debian's kernel for the image tiny.
+    grep -qsx 'ID=debian' /etc/os-release || printf '%s ' mmdebstrap
     # Volumes in Ceph need the secret driver, which is a separate package from Debian 13 on.
     if [ "$(sed -n 's/^\([0-9][0-9]*\).*/\1/p' /etc/debian_version 2>/dev/null)" -ge 13 ] 2>/dev/null; then
         printf '%s ' libvirt-daemon-driver-secret

@@ -25,21 +25,35 @@ _DNF_NAMES = {
 
 def install_hint(package: str, root: Path = Path("/")) -> str:
     """Return the command that installs the package that Debian calls `package`, or advice on an unknown system."""
-    family = _family(root)
-    if family & {"fedora", "rhel"}:
-        return f"dnf install {_DNF_NAMES.get(package, package)}"
-    if family & {"debian", "ubuntu"}:
+    if _family(root) & {"fedora", "rhel"}:
+        return f"dnf install {' '.join(_DNF_NAMES.get(name, name) for name in package.split())}"
+    if has_apt(root):
         return f"apt-get install --no-install-recommends {package}"
     return f"install your distribution's equivalent of the Debian package {package}"
 
 
-def _family(root: Path) -> set[str]:
-    """Return the words of ID and ID_LIKE in os-release(5)."""
+def has_apt(root: Path = Path("/")) -> bool:
+    """Return whether the distribution is Debian or one of its derivatives."""
+    return bool(_family(root) & {"debian", "ubuntu"})
+
+
+def is_debian() -> bool:
+    """Return whether this machine runs Debian itself, and not a derivative such as Ubuntu."""
+    return os_release().get("ID") == "debian"
+
+
+def os_release(root: Path = Path("/")) -> dict[str, str]:
+    """Return the variables of os-release(5), or nothing if the machine has no such file."""
     for name in ("etc/os-release", "usr/lib/os-release"):
         try:
             lines = (root / name).read_text(errors="replace").splitlines()
         except OSError:
             continue
-        values = (value for key, _, value in (line.partition("=") for line in lines) if key in ("ID", "ID_LIKE"))
-        return {word for value in values for word in value.strip().strip("\"'").split()}
-    return set()
+        return {key: value.strip().strip("\"'") for key, _, value in (line.partition("=") for line in lines)}
+    return {}
+
+
+def _family(root: Path) -> set[str]:
+    """Return the words of ID and ID_LIKE in os-release(5)."""
+    release = os_release(root)
+    return {word for key in ("ID", "ID_LIKE") for word in release.get(key, "").split()}

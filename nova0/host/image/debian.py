@@ -21,12 +21,13 @@ from pathlib import Path
 
 from nova0.host.image.tiny import reseed
 from nova0.host.image.tiny.build import GUEST
-from nova0.host.image.tiny.packages import CannotBuild
+from nova0.host.image.tiny.packages import RELEASE, CannotBuild, debian_keys
 from nova0.objects import instant
 from nova0.objects.architecture import canonical
 from nova0.objects.capabilities import CONTAINER
 from nova0.objects.nodes import VIRTUAL_ONLY_PROPERTY
 from nova0.system import atomic_file
+from nova0.system.packages import has_apt, install_hint, is_debian, os_release
 
 USER = "debian"
 PROPERTIES = {"os_distro": "debian", "os_admin_user": USER, "architecture": "x86_64"}
@@ -73,8 +74,8 @@ SPARE_BYTES = 100 << 20  # for the first boot, before the partition has grown
 
 
 def build(output_dir: Path, progress: Callable[[str], None] = lambda line: None) -> Path:
-    """Make `output_dir`/debian.qcow2 (replaced only when all is well) of this machine's release, or of Debian's stable
-    one on another system. Needs root, and 3 GB for a while. Raises CannotBuild with a remedy."""
+    """Make `output_dir`/debian.qcow2 (replaced only when all is well) of this machine's release, or of Debian 13 on
+    another system. Needs root, and 3 GB for a while. Raises CannotBuild with a remedy."""
     if platform.machine() != "x86_64":
         raise CannotBuild("a Debian image can be built only on x86-64: use `nova0 image add debian`")
     with _work_directory(output_dir, NEEDED) as work:
@@ -134,8 +135,13 @@ def _work_directory(output_dir: Path, programs: dict[str, str]) -> Iterator[Path
     if os.geteuid() != 0:
         raise CannotBuild("building a Debian image requires root: use sudo")
     missing = [package for program, package in programs.items() if shutil.which(program) is None]
+    if "mmdebstrap" in missing and not has_apt():
+        raise CannotBuild(
+            "mmdebstrap is missing, and this distribution does not use apt: build the image on Debian or Ubuntu with "
+            "`nova0 image build debian [--container] --output DIR`, and add it here with `nova0 image add FILE`"
+        )
     if missing:
-        raise CannotBuild(f"required packages are missing: apt-get install --no-install-recommends {' '.join(missing)}")
+        raise CannotBuild(f"required packages are missing: {install_hint(' '.join(missing))}")
     output_dir.mkdir(parents=True, exist_ok=True)
     work = Path(tempfile.mkdtemp(prefix=".debian-", dir=output_dir))
     work.chmod(0o755)  # apt downloads as a user of its own.
@@ -146,11 +152,11 @@ def _work_directory(output_dir: Path, programs: dict[str, str]) -> Iterator[Path
 
 
 def _packages(tree: Path, packages: Sequence[str], progress: Callable[[str], None]) -> None:
-    system = dict(line.split("=", 1) for line in Path("/etc/os-release").read_text().splitlines() if "=" in line)
-    release = system.get("VERSION_CODENAME", "").strip('"') if system.get("ID", "").strip('"') == "debian" else ""
-    progress(f"installing Debian {release or 'stable'}: {len(packages)} packages and their dependencies")
-    command = ["mmdebstrap", "--mode=root", "--variant=minbase",
-               f"--include={','.join(packages)}", release or "stable", str(tree)]  # fmt: skip
+    release = (os_release().get("VERSION_CODENAME") or "stable") if is_debian() else RELEASE
+    progress(f"installing Debian {release}: {len(packages)} packages and their dependencies")
+    keyring = [f"--keyring={debian_keys(tree.parent)}"] if has_apt() and not is_debian() else []
+    command = ["mmdebstrap", "--mode=root", "--variant=minbase", *keyring,
+               f"--include={','.join(packages)}", release, str(tree)]  # fmt: skip
     _run(*command, on_line=lambda line: progress(line[3:]) if line.startswith("I: ") else None)
 
 

@@ -12,8 +12,14 @@ import tempfile
 import time
 from pathlib import Path
 
+from nova0.system import atomic_file
+from nova0.system.packages import install_hint, is_debian
+
 STALL_TIMEOUT_S = 20.0  # A download is given up when no byte arrives for this long.
 DOWNLOAD_TIMEOUT_S = 600.0
+# Other distributions build from this release. Debian 12's keys have signed it too, so an older keyring can verify it.
+RELEASE = "trixie"
+ROOT, KEYRING = Path("/"), Path("/usr/share/keyrings/debian-archive-keyring.gpg")
 
 
 class CannotBuild(Exception):
@@ -27,37 +33,84 @@ def require_apt() -> None:
             raise CannotBuild(f"{program} was not found: the tiny image is made of Debian packages; build it on Debian")
 
 
+def debian_keys(work: Path) -> Path:
+    """Create a directory in `work` with the keys of Debian's archive, and return it. Raise CannotBuild.
+
+    If the keyring is not installed, it is downloaded from this machine's apt sources, which apt verifies.
+    """
+    root = ROOT
+    if not (root / KEYRING.relative_to("/")).exists():
+        (root := work / "keyring").mkdir(parents=True)
+        try:
+            _fetch(["apt-get", "-q", "-o", "APT::Sandbox::User=root", "download", "debian-archive-keyring"], root)
+        except CannotBuild as error:
+            remedy = f"apt-get update, and then {install_hint('debian-archive-keyring')}"
+            raise CannotBuild(f"Debian's keyring is missing ({error}): run {remedy}") from None
+        unpack(next(root.glob("*.deb")), root)
+    keys = work.absolute() / "keys"
+    atomic_file.write(keys / "debian.gpg", (root / KEYRING.relative_to("/")).read_bytes(), 0o644, sync=False)
+    keys.chmod(0o755)  # apt verifies signatures as a user of its own.
+    return keys
+
+
 class Archive:
     """The packages that this machine's apt sources offer for one architecture. All methods raise CannotBuild."""
 
     def __init__(self, arch: str, work: Path) -> None:
         """Use the machine's package lists or, for a foreign architecture, download new lists into `work`."""
-        self.arch = arch
+        self.arch, self._work = arch, work.absolute()
         self._options = ["-o", "APT::Sandbox::User=root"]
         if arch != _run("reading the architecture", "dpkg", "--print-architecture").strip():
-            lists = work.absolute() / "lists"
-            (lists / "partial").mkdir(parents=True)
-            for option in (
-                f"APT::Architecture={arch}",
-                f"APT::Architectures={arch}",
-                f"Dir::State::lists={lists}",
-                "Dir::State::status=/dev/null",
-                f"Dir::Cache={work.absolute()}",
-                "Acquire::Languages=none",
-            ):
-                self._options += ["-o", option]
-            _fetch(["apt-get", "-q", *self._options, "update", "--error-on=any"], lists)
+            self._update(self._work)
+
+    def _update(self, directory: Path, *options: str) -> None:
+        """Download package lists into `directory`, and use only those from now on."""
+        (directory / "lists/partial").mkdir(parents=True)
+        for option in (
+            f"APT::Architecture={self.arch}",
+            f"APT::Architectures={self.arch}",
+            f"Dir::State::lists={directory / 'lists'}",
+            "Dir::State::status=/dev/null",
+            f"Dir::Cache={directory}",
+            "Acquire::Languages=none",
+            *options,
+        ):
+            self._options += ["-o", option]
+        _fetch(["apt-get", "-q", *self._options, "update", "--error-on=any"], directory / "lists")
+
+    def _use_debian(self) -> None:
+        """Replace this machine's apt sources with the mirrors that mmdebstrap uses for Debian."""
+        if shutil.which("mmdebstrap") is None:
+            raise CannotBuild(f"the tiny image needs Debian's kernel, and so mmdebstrap: {install_hint('mmdebstrap')}")
+        keys, empty = debian_keys(self._work), self._work / "debian"
+        only_settings = ["--mode=chrootless", "--variant=extract", "--skip=update,check/chrootless"]
+        _run("finding Debian's mirrors", "mmdebstrap", *only_settings, RELEASE, str(empty))
+        self._update(
+            empty,
+            f"Dir::Etc::SourceList={empty}/etc/apt/sources.list",
+            f"Dir::Etc::SourceParts={empty}/etc/apt/sources.list.d",
+            f"Dir::Etc::Preferences={empty}/etc/apt/preferences",
+            f"Dir::Etc::PreferencesParts={empty}/etc/apt/preferences.d",
+            f"Dir::Etc::TrustedParts={keys}",
+            "APT::Default-Release=",
+        )
 
     def kernel_package(self) -> str:
-        """Return the package to which linux-image-cloud-ARCH refers."""
+        """Return the package to which linux-image-cloud-ARCH refers.
+
+        If another distribution lacks that package, this and all later calls use Debian's archive instead.
+        """
         meta = f"linux-image-cloud-{self.arch}"
+        if not self._kernel_of(meta) and not is_debian():
+            self._use_debian()
+        if not (name := self._kernel_of(meta)):
+            raise CannotBuild(f"apt does not know the package {meta}: run apt-get update")
+        return name
+
+    def _kernel_of(self, meta: str) -> str:
         with contextlib.suppress(CannotBuild):
-            for name in self._depends(meta).get(meta, []):
-                if name.startswith("linux-image-"):
-                    return name
-        if not Path("/etc/debian_version").exists() or "ID=debian" not in Path("/etc/os-release").read_text().split():
-            raise CannotBuild(f"the tiny image needs Debian's package {meta}, which this distribution does not have")
-        raise CannotBuild(f"apt does not know the package {meta}: run apt-get update")
+            return next((name for name in self._depends(meta).get(meta, []) if name.startswith("linux-image-")), "")
+        return ""
 
     def with_libraries(self, names: list[str]) -> list[str]:
         """Return `names` and all library packages that they need, directly or indirectly."""
