@@ -9,6 +9,7 @@ from nova0.config import CONF
 from nova0.drivers.findings import Look
 from nova0.host.virt.lxc import config, volumes
 from nova0.host.virt.lxc.driver import LxcDriver
+from nova0.host.virt.supervised import machine
 from nova0.objects.errors import DriverError
 from tests.unit.virt.driver_contract import an_instance
 
@@ -62,3 +63,17 @@ def test_a_host_can_refuse_to_mount_volumes(tmp_path):
 def test_a_multiattach_or_root_volume_is_refused(tmp_path, multiattach, boot_index):
     with pytest.raises(DriverError, match="neither multiattach volumes nor a root disk"):
         volumes.mount_of(SimpleNamespace(multiattach=multiattach, boot_index=boot_index), tmp_path)
+
+
+@needs_lxc
+@pytest.mark.root
+@pytest.mark.parametrize(("version", "is_unified", "level"), [(7, False, "blocks"), (7, True, "ok"), (6, False, "ok")])
+def test_doctor_notices_that_lxc_7_has_no_cgroup_v1(tmp_path, monkeypatch, version, is_unified, level):
+    (tmp_path / "lxc-start").write_text(f"#!/bin/sh\necho {version}.0.0\n")
+    (tmp_path / "lxc-start").chmod(0o755)
+    monkeypatch.setitem(machine.ENVIRONMENT, "PATH", f"{tmp_path}:{machine.ENVIRONMENT['PATH']}")
+    monkeypatch.setattr(config, "CGROUPS", tmp_path)
+    if is_unified:
+        (tmp_path / "cgroup.controllers").touch()
+    finding = LxcDriver("lab1", "c1", tmp_path).diagnose(Look(tmp_path))[-1]
+    assert finding.level == level and ("unified_cgroup_hierarchy=1" in finding.remedy) == (level == "blocks")

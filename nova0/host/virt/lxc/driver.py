@@ -55,6 +55,11 @@ OOM_CAUSE_S, OOM_ISSUE_S = 30.0, 3600.0  # For this long, an out-of-memory kill 
 FREEZE_POLLS, FREEZE_POLL_INTERVAL_S = 200, 0.005
 
 
+def _lxc_version() -> str:
+    found = re.match(r"\d+(\.\d+)*", machine.run("lxc-start", "--version"))
+    return found[0] if found else "0"
+
+
 class LxcDriver(ContainerControl):
     name: ClassVar[str] = "lxc"
     formats: ClassVar[tuple[str, ...]] = (layout.ROOT_TAR,)
@@ -107,6 +112,11 @@ class LxcDriver(ContainerControl):
                 f"{self.host}: containers need the cgroup controllers {', '.join(missing)}: enable them in the kernel, "
                 f"and mount them in {config.CGROUPS}"
             )
+        if not (config.CGROUPS / "cgroup.controllers").exists() and int(_lxc_version().partition(".")[0]) >= 7:
+            raise DriverError(
+                f"{self.host}: LXC 7 and later need cgroup v2, but this machine uses cgroup v1: boot with the kernel "
+                "option systemd.unified_cgroup_hierarchy=1, or install LXC 6"
+            )
         if not Path("/dev/loop-control").exists():
             raise DriverError(f"{self.host}: the disks of containers need loop devices: run modprobe loop")
         if config.has_apparmor() and Look(self.state_dir).program("apparmor_parser") is None:
@@ -129,8 +139,7 @@ class LxcDriver(ContainerControl):
         with self.step("recording the default of restrict_nesting"):
             self._restricts_nesting = config.restricts_nesting(self.directory)
         with self.step("reading the version of LXC"):
-            found = re.match(r"\d+(\.\d+)*", machine.run("lxc-start", "--version"))
-        self._version = found[0] if found else "0"
+            self._version = _lxc_version()
         for guest in self._guests.values():
             with suppress(OSError):
                 disk_copies.remove_scratch_files(guest)
