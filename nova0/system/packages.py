@@ -11,10 +11,11 @@ _DNF_NAMES = {
     "iproute2": "iproute iproute-tc",
     "ipxe-qemu": "ipxe-roms-qemu",
     "libvirt-daemon": "libvirt-daemon-kvm",
+    "libvirt-daemon-system": "libvirt-daemon-kvm",
     "mount": "util-linux",
     "openssh-client": "openssh-clients",
     "ovmf": "edk2-ovmf",
-    "qemu-block-extra": "'qemu-*block-rbd'",
+    "python3-venv": "python3",
     "qemu-efi-aarch64": "edk2-aarch64",
     "qemu-system-arm": "qemu-kvm",
     "qemu-system-common": "qemu-img",
@@ -26,10 +27,26 @@ _DNF_NAMES = {
 def install_hint(package: str, root: Path = Path("/")) -> str:
     """Return the command that installs the package that Debian calls `package`, or advice on an unknown system."""
     if _family(root) & {"fedora", "rhel"}:
-        return f"dnf install {' '.join(_DNF_NAMES.get(name, name) for name in package.split())}"
+        return f"dnf install {local_name(package, root)}"
     if has_apt(root):
         return f"apt-get install --no-install-recommends {package}"
     return f"install your distribution's equivalent of the Debian package {package}"
+
+
+def local_name(package: str, root: Path = Path("/")) -> str:
+    """Return this distribution's names for Debian packages, which are separated by spaces."""
+    names = _DNF_NAMES if _family(root) & {"fedora", "rhel"} else {}
+    return " ".join(names.get(name, name) for name in package.split())
+
+
+def qemu_protocol_hint(protocol: str, root: Path = Path("/")) -> str:
+    """Return how to add the block driver "rbd" or "iscsi" to QEMU. Only Debian has one package for both."""
+    family = _family(root)
+    if "rhel" not in family:
+        return install_hint(f"qemu-block-{protocol}" if "fedora" in family else "qemu-block-extra", root)
+    if protocol == "iscsi":
+        return "Red Hat's QEMU has no iSCSI driver, so use another volume driver on this host, such as lvm"
+    return install_hint(f"qemu-kvm-block-{protocol}", root)
 
 
 def has_apt(root: Path = Path("/")) -> bool:

@@ -9,7 +9,9 @@ from msgspec.structs import replace
 
 from nova0.controller.compute.devices import requested
 from nova0.host.virt.libvirt.library import libvirt
+from nova0.system import programs
 from tests.tiers import sample
+from tests.unit.host import lab
 from tests.vm.guests import CLUSTER, FLAVOR, disks, instance
 
 pytestmark = pytest.mark.root
@@ -65,3 +67,30 @@ def test_qemu_has_the_devices_that_the_image_asks_for(host, driver, tiny_image, 
     finally:
         driver.remove(server.uuid)
     assert not list(host.state_dir.glob("libvirt/lib/swtpm/*"))
+
+
+@pytest.mark.parametrize(
+    ("wanted", "missing", "expected"),
+    [("vmxnet3", "none", "vmxnet3"), ("VirtualVmxnet3", "vmxnet3", "e1000e"), ("pcnet", "pcnet", "e1000")],
+)
+def test_a_nic_of_vmware_that_qemu_lacks_is_replaced(
+    host, driver, tiny_image, tmp_path, monkeypatch, wanted, missing, expected
+):
+    """Red Hat builds QEMU without these two models. The script hides one of them from the real QEMU's list."""
+    run, script = programs.run, tmp_path / "qemu"
+    script.write_text(f'#!/bin/sh\n"$@" | grep -v {missing}\n')
+    monkeypatch.setattr(
+        programs,
+        "run",
+        lambda words, *rest, **more: run(["sh", str(script), *words] if "help" in words else words, *rest, **more),
+    )
+    first, second = lab.an_instance().ports[0], replace(lab.an_instance().ports[0], mac="fa:16:3e:00:00:99")
+    server = instance(2, ports=(first,))
+    server = replace(server, image=replace(server.image, properties={"hw_vif_model": wanted}))
+    try:
+        driver.define(server, disks(host, server, tiny_image))
+        driver.attach_interface(server, replace(second, id="0badc0de-1111-4222-8333-444444444444"))
+        text = driver.on_guest("inspecting", server.uuid, lambda domain: domain.XMLDesc())
+        assert text.count(f"<model type='{expected}'/>") == 2
+    finally:
+        driver.remove(server.uuid)

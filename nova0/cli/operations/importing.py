@@ -21,6 +21,7 @@ from nova0.disk_image.unpacking import detection
 from nova0.host.virt.libvirt.guest_xml import NAMESPACE
 from nova0.host.virt.libvirt.library import libvirt
 from nova0.objects import server_properties
+from nova0.system.packages import local_name
 
 _OTHER_STORAGE = {
     "shared directory": "filesystem",
@@ -228,7 +229,7 @@ def _qemu_img(*words: str) -> str:
     try:
         done = subprocess.run(["qemu-img", *words], capture_output=True, text=True, check=False)
     except FileNotFoundError:
-        raise Failure("qemu-img was not found: install qemu-utils") from None
+        raise Failure(f"qemu-img was not found: install {local_name('qemu-utils')}") from None
     if done.returncode:
         raise Failure(f"{' '.join(done.stderr.split())}: nothing was imported")
     return done.stdout

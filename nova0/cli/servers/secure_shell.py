@@ -28,6 +28,7 @@ from nova0.cli.output import Passing, Progress
 from nova0.cli.servers import file_copy, host_view, launching, servers
 from nova0.objects import oci
 from nova0.objects.capabilities import CONTAINER, vm_mode
+from nova0.system.packages import local_name
 
 BOOT_TIMEOUT_S = 300.0
 READY_GRACE_S = 10.0  # After its login prompt, a guest gets this long to start its SSH server.
@@ -96,7 +97,7 @@ def command_line(args: argparse.Namespace, name: str, *, prefers_ssh: bool = Fal
             )
         return [*program, *["--root"] * bool(args.user), server["id"]]
     if shutil.which("ssh") is None:
-        raise Failure("ssh was not found: install openssh-client")
+        raise Failure(f"ssh was not found: install {local_name('openssh-client')}")
     identity = Path(args.identity) if args.identity else ssh_key.path_of(caller(), state_path)
     shared = [] if args.identity else [ssh_key.shared_path(identity, cloud.entry["auth"]["auth_url"])]
     keys = [one for one in (identity, *shared) if one.exists()]

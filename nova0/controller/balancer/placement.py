@@ -131,7 +131,7 @@ def _candidates(row: BalancerRow, hosts: set[str]) -> list[str]:
         if state.service_version < SERVICE_VERSION:
             reasons.add("a host needs an upgrade of nova0")
         elif not state.runs_balancers:
-            reasons.add("HAProxy is not installed (run `apt install haproxy` on the hosts)")
+            reasons.add("HAProxy is not installed (run `apt install haproxy` or `dnf install haproxy` on the hosts)")
         elif needs.refusal(state):
             reasons.add("a host cannot connect to its networks (see `nova0 doctor`)")
         elif load[name] >= MAX_BALANCERS:

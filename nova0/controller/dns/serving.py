@@ -8,7 +8,10 @@ from nova0.controller.errors import ApiError, Conflict
 from nova0.controller.hosts import host_records
 from nova0.objects.network.dns import MAX_ZONES
 
-REMEDY = "run `apt install knot` on a host that has the current nova0, and whose option dns_listen is not `none`"
+REMEDY = (
+    "run `apt install knot` or `dnf install knot` on a host that has the current nova0, and whose option dns_listen is "
+    "not `none`"
+)
 
 
 def changed(*, zone_list: bool = False) -> None:

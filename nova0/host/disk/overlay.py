@@ -9,6 +9,7 @@ from pathlib import Path
 from nova0.disk_image import bounded, inspection
 from nova0.disk_image.layout import BadFormat
 from nova0.objects.errors import DriverError, ImageUnusable, NoSpace
+from nova0.system.packages import local_name
 
 GIB = 1024**3
 
@@ -78,7 +79,7 @@ def _run(command: list[str], step: str) -> str:
     except bounded.TookTooMuch as error:
         raise DriverError(f"{step}: {error}") from None
     except FileNotFoundError as error:
-        raise DriverError(f"{step}: {command[0]} was not found: install qemu-utils") from error
+        raise DriverError(f"{step}: {command[0]} was not found: install {local_name('qemu-utils')}") from error
     if done.returncode:
         words = done.stderr.strip().splitlines()[-1:] or [f"{command[0]} exited with status {done.returncode}"]
         if "No space left" in done.stderr:

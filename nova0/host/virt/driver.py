@@ -34,6 +34,7 @@ from nova0.objects.image import ImageRef
 from nova0.objects.instance import BlankDisk, GuestSpec, Instance
 from nova0.objects.network.topology import Port
 from nova0.objects.states import PowerState
+from nova0.system.packages import local_name
 from nova0.trace import spans
 
 if TYPE_CHECKING:
@@ -192,7 +193,7 @@ class Driver(ABC):
         nothing."""
         for program, package in self.packages.items():
             if Look(self.state_dir).program(program) is None:
-                raise DriverError(f"{self.host}: {program} was not found: install {package}")
+                raise DriverError(f"{self.host}: {program} was not found: install {local_name(package)}")
 
     def diagnose(self, look: Look) -> list[Finding]:
         """What `nova0 doctor` shows of this machine for the driver. Asked before `open`; changes nothing."""

@@ -1,4 +1,4 @@
-"""A host that has apt but is not Debian builds its images from Debian's archive. tests/vm/test_stand_ins.py boots them."""
+"""A host that has apt but is not Debian builds its images from the archive of Debian."""
 
 import hashlib
 import os
@@ -33,7 +33,9 @@ def ubuntu(tmp_path, monkeypatch):
     for directory in ("etc/apt/apt.conf.d", "var/lib/apt/lists/partial", "var/cache/apt", "bin"):
         (tmp_path / directory).mkdir(parents=True)
     keyring = {str(packages.KEYRING.relative_to("/")): "the keys of Debian"}
-    (tmp_path / "etc/apt/sources.list").write_text(repository(tmp_path / "ubuntu", "debian-archive-keyring", "", keyring))
+    (tmp_path / "etc/apt/sources.list").write_text(
+        repository(tmp_path / "ubuntu", "debian-archive-keyring", "", keyring)
+    )
     settings = f'Dir "{tmp_path}"; Dir::State::status "/dev/null"; APT::Sandbox::User "root";'
     (tmp_path / "apt.conf").write_text(settings)
     monkeypatch.setenv("APT_CONFIG", str(tmp_path / "apt.conf"))

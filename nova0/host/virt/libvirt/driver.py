@@ -5,6 +5,7 @@ Only what the contract asks; XML, connection, events, capacity and disks are in 
 
 from __future__ import annotations
 
+import dataclasses
 import platform
 from collections.abc import Callable
 from contextlib import nullcontext, suppress
@@ -78,7 +79,7 @@ from nova0.objects.numa import wanted as numa_wanted
 from nova0.objects.share import USB
 from nova0.objects.states import PowerState
 from nova0.system import threads
-from nova0.system.packages import install_hint
+from nova0.system.packages import install_hint, local_name
 
 NOT_OFFERED = "libvirt cannot use KVM; emulating (let QEMU's user open /dev/kvm, then restart libvirt and nova0)"
 
@@ -222,6 +223,13 @@ class LibvirtDriver(DomainDriver):
             firmwares=firmwares,
         )
 
+    def _capabilities_of(self, instance: Instance) -> guest_xml.HostCapabilities:
+        """Return the host's capabilities. QEMU is asked for its NIC models only if the image names one."""
+        host = self._opened()
+        if "hw_vif_model" not in instance.image_properties:
+            return host
+        return dataclasses.replace(host, nic_replacements=hardware.nic_replacements(host.emulator))
+
     def _choose_virt_type(self, emulator: str | None) -> tuple[str, str]:
         """Return "kvm" or "qemu", and the reason if KVM was wanted but does not work."""
         if self._wanted_type != "auto":
@@ -257,9 +265,10 @@ class LibvirtDriver(DomainDriver):
         with self._errors_of(step):
             devices = assignment.wanted(instance, self._pci)
             if self.connection.uses_own and any(one.kind == USB for one in instance.shares):
-                raise DriverError("USB passthrough needs the system's libvirtd: install libvirt-daemon-system")
+                package = local_name("libvirt-daemon-system")
+                raise DriverError(f"USB passthrough needs the system's libvirtd: install {package}")
             disk_files.make(instance, disks, self.owner())
-            text = guest_xml.guest_xml(instance, disks, self._opened())
+            text = guest_xml.guest_xml(instance, disks, self._capabilities_of(instance))
             threads.offload(self._tpm_states(instance.uuid).activate, instance.disk, bool(instance.devices.tpm_version))
         wanted = numa_wanted(instance.flavor, instance.image_properties)
 
@@ -375,7 +384,7 @@ class LibvirtDriver(DomainDriver):
         return self._clones
 
     def attach_interface(self, instance: Instance, port: Port) -> None:
-        element = guest_xml.interface(port, instance.image_properties)
+        element = guest_xml.interface(port, instance.image_properties, self._capabilities_of(instance))
         self.on_guest(
             "attaching an interface to", instance.uuid, lambda domain: interfaces.attach(domain, port.mac, element)
         )

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 import xml.etree.ElementTree as ET
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from string import ascii_lowercase
@@ -23,6 +24,7 @@ from nova0.objects.host import Hardware
 from nova0.objects.instance import Instance
 from nova0.objects.network.topology import Port
 from nova0.objects.volume import AttachedVolume
+from nova0.system.packages import local_name
 
 NAMESPACE = "https://nova0.dev/xmlns/guest/1"
 CONSOLE_LOG, SCREEN = "console.log", "vnc"
@@ -51,6 +53,7 @@ class HostCapabilities:
     vnc: bool = True
     hardware: Hardware = field(default_factory=Hardware)
     firmwares: tuple[uefi.Firmware, ...] = ()
+    nic_replacements: Mapping[str, str] = field(default_factory=dict)  # for the models that QEMU lacks
 
 
 def guest_xml(instance: Instance, disks: GuestDisks, capabilities: HostCapabilities) -> str:
@@ -103,7 +106,7 @@ def firmware_of(instance: Instance, capabilities: HostCapabilities) -> uefi.Firm
         return None
     board, secure = _board(instance, _properties(instance), capabilities), devices.secure_boot == "required"
     if (firmware := uefi.choose(capabilities.firmwares, board, secure)) is None:
-        package = "qemu-efi-aarch64" if capabilities.arch == AARCH64 else "ovmf"
+        package = local_name("qemu-efi-aarch64" if capabilities.arch == AARCH64 else "ovmf")
         what = "UEFI firmware with Secure Boot" if secure else "UEFI firmware"
         raise DriverError(f"there is no {what} for the machine type {board}: install {package} and restart nova0")
     return firmware
@@ -219,7 +222,7 @@ def _devices(
         platform_xml.add_drive_address(disk, devices)
     if wanted.tpm_version:
         devices.append(platform_xml.tpm(wanted))
-    devices.extend([interface(port, properties) for port in instance.ports])
+    devices.extend([interface(port, properties, capabilities) for port in instance.ports])
     if "q35" in board or board.startswith("virt"):
         ET.SubElement(devices, "controller", type="pci", model="pcie-root")
         controllers = bool(wanted.scsi_model) + has_usb_input + wanted.keyboard
@@ -249,12 +252,13 @@ def _devices(
     return devices
 
 
-def interface(port: Port, properties: dict[str, str]) -> ET.Element:
+def interface(port: Port, properties: dict[str, str], capabilities: HostCapabilities) -> ET.Element:
     element = ET.Element("interface", type="ethernet")
     ET.SubElement(element, "mac", address=port.mac)
     ET.SubElement(element, "target", dev=port.tap, managed="no")
     model = _word(properties, "hw_vif_model", "virtio").lower()
-    ET.SubElement(element, "model", type=VIF_ALIASES.get(model, model))
+    model = VIF_ALIASES.get(model, model)
+    ET.SubElement(element, "model", type=capabilities.nic_replacements.get(model, model))
     ET.SubElement(element, "mtu", size=str(port.mtu))
     return element
 

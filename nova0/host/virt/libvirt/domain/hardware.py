@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import subprocess
 import xml.etree.ElementTree as ET
 from contextlib import suppress
 from functools import partial
@@ -18,6 +19,7 @@ from nova0.objects.devices import BIOS, CPU_LAYOUT, KEYBOARD, SECURE_BOOT, UEFI,
 from nova0.objects.errors import DriverError
 from nova0.objects.host import Hardware
 from nova0.objects.instance import GuestCpu
+from nova0.system import programs
 
 declare(
     [
@@ -91,6 +93,17 @@ def devices(conn: Any, emulator: str, arch: str, virt_type: str, firmwares: tupl
         offered += offer("hw_tpm_model", values("tpm", "model"))
     offered += offer("hw_disk_bus", values("disk", "bus")) + offer("hw_video_model", values("video", "modelType"))
     return (*offered, *offer("hw_scsi_model"), *offer("hw_boot_menu"), *offer("os_type"), CPU_LAYOUT)
+
+
+def nic_replacements(emulator: str) -> dict[str, str]:
+    """Return an Intel model for each NIC of VMware's guests that this QEMU lacks, as Red Hat's build does."""
+    with suppress(OSError, subprocess.TimeoutExpired):
+        listing = programs.run([emulator, "-device", "help"], timeout_s=60).stdout
+        known = {line.split('"')[1] for line in listing.splitlines() if line.startswith('name "')}
+        return {
+            old: new for old, new in (("vmxnet3", "e1000e"), ("pcnet", "e1000")) if old not in known and new in known
+        }
+    return {}
 
 
 def machine_types(capabilities: str, arch: str) -> dict[str, str]:
