@@ -21,7 +21,7 @@ from nova0.host.volumes.iscsi import login
 from nova0.objects.errors import DriverError, NotSupported, VolumeError
 from nova0.objects.volume import Export, IscsiTarget, Pool, Volume
 from nova0.system import memfd
-from nova0.system.packages import install_hint
+from nova0.system.packages import qemu_protocol_hint
 
 CONNECT_TIMEOUT_S = 5.0
 INSPECT_TIMEOUT_S = 20.0
@@ -43,7 +43,7 @@ class IscsiVolumeDriver(VolumeDriver):
     @classmethod
     def findings(cls, argument: str, look: Look) -> list[Finding]:
         if not supports(look.program("qemu-img") or "qemu-img", "iscsi"):
-            return [Finding("volumes", WARNING, "QEMU lacks iSCSI", install_hint("qemu-block-extra", look.root))]
+            return [Finding("volumes", WARNING, "QEMU lacks iSCSI", qemu_protocol_hint("iscsi", look.root))]
         try:
             settings = login.read(argument)
             socket.create_connection(login.address(settings), CONNECT_TIMEOUT_S).close()

@@ -28,7 +28,7 @@ from nova0.objects.errors import DriverError, NoSpace, Stale, VolumeError
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
 from nova0.objects.volume import CopyFormat, Export, Pool, RbdTarget, RbdTargets, Source, Volume
-from nova0.system.packages import install_hint
+from nova0.system.packages import qemu_protocol_hint
 
 LOG = logging.getLogger(__name__)
 PROGRAMS = {"rbd": "ceph-common", "qemu-img": "qemu-utils", "setpriv": "util-linux"}
@@ -57,7 +57,7 @@ class RbdVolumeDriver(VolumeDriver):
     def findings(cls, argument: str, look: Look) -> list[Finding]:
         found = [one for one in look.programs(PROGRAMS, "volumes in Ceph", WARNING) if one.level != OK]
         if (qemu_img := look.program("qemu-img")) and not copies.supports(qemu_img, "rbd"):
-            remedy = install_hint("qemu-block-extra", look.root)
+            remedy = qemu_protocol_hint("rbd", look.root)
             found.append(Finding("volumes", WARNING, "QEMU can't reach Ceph", remedy))
         try:
             ceph = CephPool.of(argument)
