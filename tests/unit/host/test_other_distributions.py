@@ -14,15 +14,18 @@ from nova0.system import packages as system_packages
 pytestmark = pytest.mark.skipif(not shutil.which("apt-get"), reason="needs apt")
 
 
-def repository(directory, name, fields="", files=()):
-    """Create an unsigned repository with one package, and return its line for sources.list."""
-    control = f"Package: {name}\nVersion: 1\nArchitecture: all\nMaintainer: Test\nDescription: Test\n{fields}"
-    for path, text in {"DEBIAN/control": control, **dict(files)}.items():
-        (file := directory / "tree" / path).parent.mkdir(parents=True, exist_ok=True)
-        file.write_text(text)
-    subprocess.run(["dpkg-deb", "--build", directory / "tree", directory / "one.deb"], check=True, capture_output=True)
-    data = (directory / "one.deb").read_bytes()
-    index = f"{control}Filename: ./one.deb\nSize: {len(data)}\nSHA256: {hashlib.sha256(data).hexdigest()}\n"
+def repository(directory, depends, files=()):
+    """Create an unsigned repository of packages with these dependencies, and return its line for sources.list."""
+    index = ""
+    for name, needed in depends.items():
+        control = f"Package: {name}\nVersion: 1\nArchitecture: all\nMaintainer: Test\nDescription: Test\n"
+        control += f"Depends: {needed}\n" if needed else ""
+        for path, text in {"DEBIAN/control": control, **dict(files)}.items():
+            (file := directory / name / path).parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(text)
+        subprocess.run(["dpkg-deb", "--build", directory / name], check=True, capture_output=True)
+        data = (directory / f"{name}.deb").read_bytes()
+        index += f"{control}Filename: ./{name}.deb\nSize: {len(data)}\nSHA256: {hashlib.sha256(data).hexdigest()}\n\n"
     (directory / "Packages").write_text(index)
     return f"deb [trusted=yes] copy:{directory} ./\n"
 
@@ -34,7 +37,7 @@ def ubuntu(tmp_path, monkeypatch):
         (tmp_path / directory).mkdir(parents=True)
     keyring = {str(packages.KEYRING.relative_to("/")): "the keys of Debian"}
     (tmp_path / "etc/apt/sources.list").write_text(
-        repository(tmp_path / "ubuntu", "debian-archive-keyring", "", keyring)
+        repository(tmp_path / "ubuntu", {"debian-archive-keyring": ""}, keyring)
     )
     settings = f'Dir "{tmp_path}"; Dir::State::status "/dev/null"; APT::Sandbox::User "root";'
     (tmp_path / "apt.conf").write_text(settings)
@@ -60,14 +63,17 @@ def test_a_keyring_that_cannot_be_downloaded_is_named(ubuntu, tmp_path):
         debian.build_container(tmp_path / "out")
 
 
-def test_the_kernel_of_tiny_comes_from_the_mirror_that_mmdebstrap_uses(ubuntu, tmp_path):
-    line = repository(tmp_path / "debian", "linux-image-cloud-amd64", "Depends: linux-image-6-cloud-amd64\n")
-    with (tmp_path / "debian/Packages").open("a") as index:
-        index.write("\nPackage: linux-image-6-cloud-amd64\nVersion: 1\nArchitecture: all\n")
+@pytest.mark.parametrize("parts", [[], ["linux-binary-6-cloud-amd64", "linux-modules-6-cloud-amd64"]])
+def test_the_whole_kernel_of_tiny_comes_from_the_mirror_that_mmdebstrap_uses(ubuntu, tmp_path, parts):
+    """In Debian unstable, the kernel's package is empty and depends on its parts."""
+    kernel = "linux-image-6-cloud-amd64"
+    depends = {"linux-image-cloud-amd64": kernel, kernel: ", ".join(["kmod", *parts])}
+    line = repository(tmp_path / "debian", depends | dict.fromkeys(["kmod", *parts], ""))
     ubuntu.write_text(f'#!/bin/sh\nfor to; do :; done; mkdir -p $to/etc/apt; echo "{line}" > $to/etc/apt/sources.list')
     archive = packages.Archive("amd64", tmp_path / "work")
-    assert archive.kernel_package() == "linux-image-6-cloud-amd64"
-    assert len(archive.download(["linux-image-cloud-amd64"], tmp_path / "work/archives")) == 1
+    assert archive.kernel_package() == kernel
+    files = archive.download([kernel], tmp_path / "work/archives")
+    assert {file.name.partition("_")[0] for file in files} == {kernel, *parts}
 
 
 def test_a_host_without_apt_gets_no_advice_for_apt(tmp_path, monkeypatch):

@@ -96,7 +96,8 @@ def _build(work: Path, output_dir: Path, progress: Callable[[str], None], arch: 
     ramdisk = work / "tiny.initrd"
     _ramdisk(tree, _modules(tree, version), arch).write(ramdisk)
     kernel = work / "tiny.vmlinuz"
-    shutil.copyfile(tree / "boot" / f"vmlinuz-{version}", kernel)
+    in_boot = tree / "boot" / f"vmlinuz-{version}"
+    shutil.copyfile(in_boot if in_boot.exists() else _modules(tree, version) / "vmlinuz", kernel)
     disk = work / "tiny.qcow2"
     atomic_file.write(disk, empty_qcow2(DISK_BYTES), 0o644)
     manifest = work / "tiny.json"

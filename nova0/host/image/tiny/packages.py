@@ -125,6 +125,10 @@ class Archive:
     def download(self, names: list[str], into: Path) -> list[Path]:
         """Download packages into a new directory and return their files. apt verifies the archive's signatures."""
         into.mkdir(mode=0o755, parents=True)
+        for kernel in [name for name in names if name.startswith("linux-image-")]:
+            # After Debian 13, this package is empty, and depends on parts that have the same version in their names.
+            needed = self._depends(kernel).get(kernel, [])
+            names = [*names, *(name for name in needed if name.endswith(kernel.removeprefix("linux-image")))]
         _fetch(["apt-get", "-q", *self._options, "download", *names], into)
         return sorted(into.glob("*.deb"))
 
