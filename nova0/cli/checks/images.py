@@ -2,9 +2,25 @@
 
 from __future__ import annotations
 
+import socket
+import subprocess
+
 from nova0.cli.failure import Failure
 from nova0.cli.machine import state
 from nova0.drivers.findings import OK, WARNING, Finding, Look
+from nova0.system import programs
+
+
+def pull_sandbox(look: Look) -> list[Finding]:
+    """Try the network namespace in which the controller runs skopeo, and return a warning if that fails."""
+    if not look.program("skopeo"):
+        return []
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        command = [*programs.python_module("nova0.system.proxied"), str(theirs.fileno()), "/bin/true"]
+        done = subprocess.run(command, pass_fds=[theirs.fileno()], capture_output=True, text=True, check=False)
+    found, _, remedy = done.stderr.strip().rpartition(": ")
+    return [Finding("OCI pulls through the API", WARNING, found, remedy)] if done.returncode else []
 
 
 def check(look: Look) -> list[Finding]:
@@ -23,7 +39,7 @@ def check(look: Look) -> list[Finding]:
             elsewhere = list(archive.images_elsewhere(store).values())
     except (Failure, OSError, StoreRefused, StoreUnavailable):
         elsewhere = []  # the check of the store says so
-    findings = []
+    findings = pull_sandbox(look)
     for name in sorted({*enabled.names(), enabled.default(), *",".join(elsewhere).split(",")} - {storage.FILE, ""}):
         count = sum(name in stores.split(",") for stores in elsewhere)
         unsaved = f"images that `nova0 backup` skips because they are not also in the file store: {count}"

@@ -8,11 +8,12 @@ from pathlib import Path
 
 import pytest
 
+from nova0.cli.checks import images as checks
 from nova0.controller.heat import installation
 from nova0.drivers.findings import BLOCKS, Look
 from nova0.host.virt.supervised import machine
 from nova0.host.virt.uml.driver import UmlDriver
-from nova0.system import sandbox
+from nova0.system import programs, sandbox
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(not shutil.which("bwrap"), reason="needs bubblewrap")]
@@ -85,3 +86,12 @@ def test_the_remedy_names_the_setting_that_restricts_a_user(tmp_path, monkeypatc
     assert remedy not in sandbox.namespace_remedy(tmp_path)
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
     assert remedy in sandbox.namespace_remedy(tmp_path) and "as root" in sandbox.namespace_remedy(tmp_path)
+
+
+def test_doctor_tries_the_network_namespace_of_an_oci_pull(tmp_path, monkeypatch):
+    (tmp_path / "skopeo").touch(0o755)
+    look, module = Look(tmp_path, path=str(tmp_path)), programs.python_module
+    assert checks.pull_sandbox(look) == []
+    monkeypatch.setattr(programs, "python_module", lambda name: ["setpriv", "--bounding-set=-sys_admin", *module(name)])
+    [finding] = checks.pull_sandbox(look)
+    assert "cannot create a network namespace" in finding.found and finding.remedy.startswith("run nova0 ")
