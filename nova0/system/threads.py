@@ -79,7 +79,7 @@ class Aside:
 
 def _nicer(function: Callable[..., T], args: Any) -> T:
     # Linux has it for each thread; a thread of the pool is a new one now and then.
-    os.setpriority(os.PRIO_PROCESS, get_native_id(), Aside.NICER_BY)
+    os.setpriority(os.PRIO_PROCESS, get_native_id(), max(os.nice(0), Aside.NICER_BY))
     return function(*args)
 
 
