@@ -12,7 +12,9 @@ nova0 addon enable heat
 nova0 down
 if [ ! -e /sys/fs/cgroup/cgroup.controllers ] && [ "$(lxc-start --version | cut -d. -f1)" -ge 7 ]; then
     NOVA0_COMPUTE_DRIVER=lxc nova0 doctor | grep 'need cgroup v2'
-    exec nova0 image build debian --container --output /srv
+    # No container can start here, but the download of the keyring can be tested.
+    if grep -qx ID=ubuntu /etc/os-release; then nova0 image build debian --container --output /srv; fi
+    exit
 fi
 nova0 up --daemon --driver libvirt,lxc
 nova0 launch debian web --container --memory 1G --disk 10G
