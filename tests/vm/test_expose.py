@@ -9,7 +9,7 @@ import signal
 import msgspec
 import pytest
 
-from nova0.objects.network.topology import NetworkView
+from nova0.objects.network.topology import kept_view
 from tests.vm.hosts import run
 from tests.vm.networks import StandIn
 from tests.vm.talk import Connection, seen_as, serves
@@ -23,10 +23,7 @@ class Guest(StandIn):
     """In place of the fake guest of the one port that a host has: a veth takes the place of its tap."""
 
     def __init__(self, host) -> None:
-        views = (
-            msgspec.json.decode(one.read_bytes(), type=NetworkView)
-            for one in host.state_dir.glob("networks/*/view.json")
-        )
+        views = (kept_view(one.read_bytes()) for one in host.state_dir.glob("networks/*/view.json"))
         [(view, port)] = [(view, port) for view in views for port in view.ports]
         self.host, self.port, self.namespace = host, port, f"{host.namespace}-guest"
         alias = json.loads(host.run("ip", "-j", "link", "show", port.tap))[0]["ifalias"]

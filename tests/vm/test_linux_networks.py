@@ -194,7 +194,7 @@ def test_a_view_kept_by_an_earlier_version_is_asked_for_again_and_guests_go_on(c
     one, two = (cloud.boot(network, lab1, last, PING) for last in (5, 6))
     cloud.network_drivers[lab1].close()
     path = lab1.state_dir / "networks" / network.id / "view.json"
-    kept = msgspec.json.decode(path.read_bytes())
+    kept = msgspec.json.decode(path.read_bytes())["view"]
     for port in kept["ports"]:  # one address, not yet in a list
         port |= port.pop("addresses")[0]
     path.write_bytes(msgspec.json.encode(kept))

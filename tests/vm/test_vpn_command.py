@@ -45,7 +45,7 @@ def stand_in(lab: Lab, outside) -> str:
     lab.nova0("lab1", "launch", "tiny", "web", "--no-wait")
     wait_until(lambda: lab.servers()["web"]["status"] == "ACTIVE", "it is built", timeout_s=90)
     host = lab.hosts["lab2"]
-    [view] = [json.loads(path.read_text()) for path in host.state_dir.glob("networks/*/view.json")]
+    [view] = [json.loads(path.read_text())["view"] for path in host.state_dir.glob("networks/*/view.json")]
     [port], [tap] = view["ports"], [one for one in json.loads(host.run("ip", "-j", "link")) if "n0t" in one["ifname"]]
     assert view["mtu"] == 1370
     name, address = tap["ifname"], port["addresses"][0]["ip"]

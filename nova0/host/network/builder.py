@@ -28,7 +28,7 @@ from nova0.host.network.routers.routers import Routers
 from nova0.host.network.zone_resolvers import Resolvers
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import ipv4_of
-from nova0.objects.network.topology import NetworkView, Port
+from nova0.objects.network.topology import NetworkView, Port, in_piece
 from nova0.system import atomic_file
 
 LOG = logging.getLogger(__name__)
@@ -236,7 +236,7 @@ class Builder(NetworkDriver):
             raise NetworkError(f"{self.host}: network ID {view.id!r} is not a valid directory name")
         place = self.directory / view.id
         place.mkdir(parents=True, exist_ok=True)
-        atomic_file.write(place / "view.json", msgspec.json.encode(view))
+        atomic_file.write(place / "view.json", msgspec.json.encode(in_piece(view)))
 
     def _put_back(self, network_id: str, before: NetworkView | None) -> None:
         """What was carried before a view whose rules the kernel refused."""

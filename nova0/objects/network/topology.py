@@ -388,9 +388,17 @@ class NetworkPieces(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def kept_view(text: bytes) -> NetworkView:
-    """From a host's file; one of before 2026-12-26 has its subnet's fields as its own. Raises msgspec.DecodeError."""
+    """Decode the view in a host's file. Raise msgspec.DecodeError.
+
+    The file holds one piece. Up to release 0.3.0 it held the view itself, at first with the fields of its only subnet.
+    """
     found = msgspec.json.decode(text, type=dict)
-    return msgspec.convert({"subnets": [found] if found.get("cidr") else []} | found, NetworkView)
+    if "view" not in found:
+        return msgspec.convert({"subnets": [found] if found.get("cidr") else []} | found, NetworkView)
+    try:
+        return whole([msgspec.convert(found, NetworkPiece)])
+    except ValueError as error:
+        raise msgspec.DecodeError(str(error)) from error
 
 
 def in_piece(view: NetworkView) -> NetworkPiece:

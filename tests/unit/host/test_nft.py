@@ -12,7 +12,7 @@ import pytest
 from nova0.host.network.firewall import frames, namespaces, nft, packets
 from nova0.host.network.firewall.groups import Groups
 from nova0.host.network.firewall.host import Firewall
-from nova0.objects.network.topology import FixedIpv4, NetworkView, Port, Rule, Subnet, kept_view
+from nova0.objects.network.topology import FixedIpv4, NetworkView, Port, Rule, Subnet, in_piece, kept_view
 
 pytestmark = [pytest.mark.covers("S301"), pytest.mark.quick]
 
@@ -138,6 +138,8 @@ def test_changes_lead_nft_to_what_the_whole_text_makes():
         [view(port(*every), free)],
         [view(port(*every[1:], named("10.0.0.7", "10.2.0.0/16"))), other],
         [view(port(named("10.0.0.8", "10.2.0.0/15"), stateful=False), free)],
+        [view(port(*every[:2]), port(id="c" * 32, last=7))],
+        [view(port(id="c" * 32, last=7))],
         [other],
     ]
 
@@ -184,3 +186,30 @@ def test_a_view_that_was_kept_with_one_subnet_as_its_own_fields_is_read():
     before = msgspec.to_builtins(today)
     before |= before.pop("subnets")[0]
     assert kept_view(msgspec.json.encode(before)) == today == kept_view(msgspec.json.encode(today))
+
+
+def many_ports(count, rules):
+    """Return a view whose ports have equal rules, which are not one object."""
+    ids = dict(network_id="11111111-2222-4333-8444-555555555555", instance_uuid="11111111-2222-4333-8444-666666666666")
+    opened = [Rule(direction="ingress", protocol="tcp", port_min=1000 + number) for number in range(rules)]
+    ports = (port(*opened, last=n, id=f"{n:08x}-0000-4000-8000-000000000000", **ids) for n in range(10, 10 + count))
+    return view(*ports, id=ids["network_id"])
+
+
+def test_the_text_for_a_changed_rule_does_not_depend_on_the_number_of_ports():
+    def change(count):
+        old, new = (
+            ruleset([packets.Carried(many_ports(count, rules), 1, ("169.254.0.2", "169.254.0.1"))]) for rules in (9, 10)
+        )
+        return nft.changes("t", old, new)
+
+    assert "dport 1009" in change(1) and change(50) == change(1)
+
+
+def test_a_stored_view_has_each_set_of_rules_once():
+    today = many_ports(50, 10)
+    stored = msgspec.json.encode(in_piece(today))
+    assert stored.count(b":1009,") == 1
+    assert kept_view(stored) == today == kept_view(msgspec.json.encode(today))
+    with pytest.raises(msgspec.DecodeError, match="unknown rule set"):
+        kept_view(stored.replace(b'"of_ports":[0', b'"of_ports":[7'))

@@ -8,7 +8,6 @@ group are elements of a hashed set.
 from __future__ import annotations
 
 import socket
-from hashlib import sha256
 
 from nova0.host.network.firewall import marks
 from nova0.host.network.firewall.nft import Set, Table, any_of, ranges
@@ -19,18 +18,23 @@ _ANSWERS = {"icmp": {8: 0, 13: 14, 15: 16, 17: 18}, "icmpv6": {128: 129, 139: 14
 
 class Groups:
     """The chains and sets of one network's ports, made into `table`; ports of the same rules share them. What no rule
-    allows goes on to the chains `may_send_WORD` and `may_receive_WORD`."""
+    allows goes on to the chains `may_send_WORD` and `may_receive_WORD`.
+
+    A chain's name does not depend on its rules, so a changed rule leaves the chains of the ports as they are."""
 
     def __init__(self, table: Table, word: str) -> None:
         self._table, self._word = table, word
-        self._made: dict[tuple[int, bool], tuple[str, str]] = {}
+        self._by_identity: dict[tuple[int, bool], tuple[str, str]] = {}  # This avoids hashing all remote addresses.
+        self._by_value: dict[tuple[tuple[Rule, ...], bool], tuple[str, str]] = {}
 
     def chains(self, port: Port) -> tuple[str, str]:
         """Names of those that judge what the port sends, and what it receives. They return what they allow."""
-        key = (id(port.rules), port.stateful)  # rules that are one object need no second look at their addresses
-        if key not in self._made:
-            self._made[key] = (self._chain(port, "send", "egress"), self._chain(port, "receive", "ingress"))
-        return self._made[key]
+        identity, value = (id(port.rules), port.stateful), (port.rules, port.stateful)
+        if identity not in self._by_identity:
+            if value not in self._by_value:
+                self._by_value[value] = (self._chain(port, "send", "egress"), self._chain(port, "receive", "ingress"))
+            self._by_identity[identity] = self._by_value[value]
+        return self._by_identity[identity]
 
     def _chain(self, port: Port, verb: str, direction: str) -> str:
         side, rest = "daddr" if direction == "egress" else "saddr", f"goto may_{verb}_{self._word}"
@@ -46,9 +50,8 @@ class Groups:
         return self._named(verb, [*lines, rest])
 
     def _named(self, kind: str, lines: list[str]) -> str:
-        lines = list(dict.fromkeys(lines))
-        name = f"{kind}_{sha256(repr(lines).encode()).hexdigest()[:24]}"
-        self._table.chains[name] = lines
+        name = f"{kind}_{self._word}_{len(self._by_value)}"
+        self._table.chains[name] = list(dict.fromkeys(lines))
         return name
 
     def allowing(self, rule: Rule, side: str, reply: bool = False) -> list[str]:
