@@ -74,7 +74,7 @@ class Crowd:
             "SERVER_PORT": "80", "SERVER_PROTOCOL": "HTTP/1.1", "wsgi.url_scheme": "http", "REMOTE_ADDR": "127.0.0.1",
             "wsgi.input": io.BytesIO(raw), "wsgi.errors": io.StringIO(), "CONTENT_LENGTH": str(len(raw)),
             "CONTENT_TYPE": "application/json", "HTTP_X_AUTH_TOKEN": self.token,
-            "HTTP_OPENSTACK_API_VERSION": f"compute {version}, volume 3.27", "HTTP_HOST": "t",
+            "HTTP_OPENSTACK_API_VERSION": f"compute {version}, volume 3.27, placement 1.39", "HTTP_HOST": "t",
         }  # fmt: skip
         told: list[Any] = []
 

@@ -13,8 +13,9 @@ from typing import Any
 import re2
 from peewee import SQL, Expression
 
+from nova0.controller.db.compute_tables import CHANGED_AT
 from nova0.controller.db.compute_tables import InstanceRow as I
-from nova0.controller.db.sql.pages import TRUE, Order, Position, all_of
+from nova0.controller.db.sql.pages import TRUE, Order, Position, all_of, selective
 from nova0.controller.errors import BadRequest
 from nova0.controller.servers import instances
 
@@ -66,6 +67,7 @@ class Asked:
     """What a list asks for. `where`: conditions on columns; texts are regular expressions where Nova says so."""
 
     where: list[Expression] = field(default_factory=list)
+    changed_since: float | None = None
     name: str | None = None
     texts: dict[str, str] = field(default_factory=dict)  # by key of SORT_COLUMNS, or reservation_id
     ip: str | None = None
@@ -99,6 +101,7 @@ class Search:
         self._few = list({column.name: column for column in (I.name, *searched, *self._order.columns)}.values())
         self._names = tuple(dict.fromkeys((*columns, *(one.name for one in self._few)))) if brief or columns else ()
         unfiltered = len(self._where) == 2 and self._where[1] is LIVING and not self._patterns
+        unfiltered &= asked.changed_since is None
         self.is_usual = unfiltered and asked.in_project is not None and asked.sort == Asked().sort
 
     def piece(self, position: Position | None, most: int) -> tuple[list[Any], Position | None]:
@@ -110,9 +113,13 @@ class Search:
         if position is None and most and self.is_usual:  # written out: peewee takes a quarter of such a request
             rows = I.where(_USUAL, self._asked.in_project, most + 1, names=self._names)
             return rows[:most], [rows[most - 1].created_at, rows[most - 1].uuid] if len(rows) > most else None
+        where = all_of(self._where)
+        if self._asked.changed_since is not None:
+            changed = CHANGED_AT >= self._asked.changed_since  # noqa: SIM300
+            where &= selective(I.id, changed) or changed
         if not self._patterns:
-            return order.piece(I.select(I.id).where(all_of(self._where)), position, most, self._rows)
-        named, position = order.piece(I.select(*self._few).where(all_of(self._where)).namedtuples(), position, TRIED)
+            return order.piece(I.select(I.id).where(where), position, most, self._rows)
+        named, position = order.piece(I.select(*self._few).where(where).namedtuples(), position, TRIED)
         uuids = self._matching(named)
         if len(uuids) > most:
             position = order.position(I, uuids[most - 1])

@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 
 from nova0.controller.db.compute_tables import InstanceRow, PastInstanceRow
+from nova0.controller.db.sql.pages import TRUE, selective
 
 AT_ONCE = 500  # servers read in one transaction
 
@@ -59,14 +60,15 @@ def _ran(
     table: Any, more: tuple[str, ...], start: float, stop: float, project_id: str | None, after: str, most: int
 ) -> list[Any]:
     query = table.select(*(getattr(table, name) for name in (*_NAMES, *more))).where(
-        table.uuid > after,
-        table.launched_at.is_null(False),
-        table.launched_at < stop,
-        table.terminated_at.is_null() | (table.terminated_at > start),
+        table.uuid > after, table.launched_at.is_null(False), table.launched_at < stop
     )
-    if project_id is not None:
-        query = query.where(table.project_id == project_id)
-    return list(query.order_by(table.uuid).limit(most))
+    query, ended = query.order_by(table.uuid).limit(most), table.terminated_at > start
+    # The concatenation keeps the database from using the project's index, which also lists all deleted servers.
+    by_index = TRUE if project_id is None else table.project_id == project_id
+    by_filter = TRUE if project_id is None else table.project_id.concat("") == project_id
+    few = selective(table.uuid, ended)
+    running = query.where(table.terminated_at.is_null(), by_filter)
+    return [*running, *(query.where(ended, by_index) if few is None else query.where(few, by_filter))]
 
 
 def has(uuid: str) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Self
 
 import msgspec
-from peewee import AutoField, BooleanField, CharField, CompositeKey, FloatField, IntegerField, TextField
+from peewee import AutoField, BooleanField, CharField, CompositeKey, FloatField, IntegerField, TextField, fn
 
 from nova0.controller.db import server_numbers
 from nova0.controller.db.base_table import JsonField, StructField, Table, new_id, now
@@ -167,8 +167,11 @@ InstanceRow.add_index(
     InstanceRow.cell, InstanceRow.uuid, where=InstanceRow.cell.is_null(False), name="instance_in_cell"
 )
 InstanceRow.add_index(
-    InstanceRow.project_id, InstanceRow.uuid, where=InstanceRow.launched_at.is_null(False), name="instance_usage"
+    InstanceRow.project_id, InstanceRow.uuid, where=InstanceRow.terminated_at.is_null(False), name="instance_usage"
 )
+InstanceRow.add_index(InstanceRow.terminated_at, InstanceRow.uuid, name="instance_terminated")
+CHANGED_AT = fn.COALESCE(InstanceRow.updated_at, InstanceRow.created_at)
+InstanceRow.add_index(CHANGED_AT, name="instance_changed")
 
 
 def spec_columns(spec: ServerSpec) -> dict[str, Any]:
@@ -307,7 +310,7 @@ class PastInstanceRow(Table):
 
     class Meta:
         table_name = "past_instance"
-        indexes = ((("project_id", "uuid"), False),)
+        indexes = ((("project_id", "uuid"), False), (("terminated_at", "uuid"), False))
 
 
 class FaultRow(Table):

@@ -49,6 +49,7 @@ class OperationRow(Table):
 OperationRow.add_index(
     OperationRow.subject, unique=True, where=OperationRow.state.in_(AT_WORK), name="operation_at_work"
 )
+OperationRow.add_index(OperationRow.subject_kind, OperationRow.id)
 
 
 class DeferredCallRow(Table):

@@ -66,8 +66,11 @@ def usages(project_id: str, user_id: str | None) -> dict[str, Counter[str]]:
         return [table.project_id == project_id, *([table.user_id == user_id] if user_id else [])]
 
     def claims(*columns: Any) -> Any:
-        joined = ClaimRow.select(ClaimRow.purpose, *columns)
-        return joined.join(InstanceRow, on=InstanceRow.uuid == ClaimRow.instance_uuid).where(*whose(InstanceRow))
+        """Select the project's claims. A join would start from all of its servers, including the deleted ones."""
+        server = InstanceRow.select(InstanceRow.id).where(
+            InstanceRow.uuid == ClaimRow.instance_uuid, *whose(InstanceRow)
+        )
+        return ClaimRow.select(ClaimRow.purpose, *columns).where(fn.EXISTS(server))
 
     found: dict[str, Counter[str]] = {}
     sums = [fn.SUM(getattr(ClaimRow, column)) for column in STANDARD.values()]

@@ -6,12 +6,12 @@ from collections.abc import Callable
 from typing import Annotated, Any
 
 import msgspec
-from peewee import fn
 
 from nova0.controller.api import paging
 from nova0.controller.api.compute.views import times
 from nova0.controller.api.request import Request
 from nova0.controller.compute.server_filters import ADMIN_SORT_COLUMNS, LIVING, SORT_COLUMNS, Asked
+from nova0.controller.db.compute_tables import CHANGED_AT
 from nova0.controller.db.compute_tables import InstanceRow as I
 from nova0.controller.db.sql.joined import TAG_FILTERS
 from nova0.controller.errors import BadRequest, Forbidden
@@ -56,7 +56,6 @@ _NOT_SORTED_BY = {  # taken, and left out, before 2.75
     "disable_terminate", "ephemeral_gb", "ephemeral_key_uuid", "id", "key_data", "launched_on", "locked", "memory_mb",
     "os_type", "reservation_id", "root_gb", "shutdown_terminate", "user_data", "vcpus", "vm_mode",
 }  # fmt: skip
-_changed_at = fn.COALESCE(I.updated_at, I.created_at)
 _NEWEST_FIRST = [("created_at", "desc"), ("uuid", "desc")]
 _NUMBERS = {name: SORT_COLUMNS[name] for name in ("launch_index", "power_state", "progress")}
 _TIMES = {name: SORT_COLUMNS[name] for name in ("created_at", "updated_at", "launched_at", "terminated_at")}
@@ -82,7 +81,7 @@ def read(request: Request) -> Asked | None:
         return None  # a token of a domain or the system: no project, no servers
     conditions = asked.where
     deleted = _deleted(request, given)
-    if not _status(request, conditions, deleted):
+    if not _status(request, asked, deleted):
         return None
     _flavor_and_image(given, conditions)
     if refused := [name for name in _NO_FILTERS if name in given]:
@@ -159,16 +158,14 @@ def _deleted(request: Request, given: dict[str, str]) -> bool | None:
     return None if given.get("changes-since") or given.get("changes-before") else False
 
 
-def _status(request: Request, conditions: list[Any], deleted: bool | None) -> bool:
+def _status(request: Request, asked: Asked, deleted: bool | None) -> bool:
     """Adds what status and times ask; False: nothing can match."""
-    query = request.query
-    since = _time("changes-since", text) if (text := query.get("changes-since")) else None
-    if since is not None:
-        conditions.append(_changed_at >= since)
+    query, conditions = request.query, asked.where
+    since = asked.changed_since = _time("changes-since", text) if (text := query.get("changes-since")) else None
     if text := query.get("changes-before"):
         if since is not None and since > _time("changes-before", text):
             raise BadRequest("The value of changes-since must be less than or equal to changes-before.")
-        conditions.append(_changed_at < _time("changes-before", text, times.until))
+        conditions.append(_time("changes-before", text, times.until) > CHANGED_AT)
     several = list(dict.fromkeys(status.upper() for status in query.all("status") if status))
     if several:
         unknown = [status for status in several if status not in _STATES]

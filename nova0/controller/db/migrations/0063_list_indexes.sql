@@ -54,6 +54,6 @@ CREATE INDEX "secret_container_page"
     ON "secret_container" ("project_id", "created_at", "id", "is_private", "creator_id");
 DROP INDEX "past_instance_project_id";
 CREATE INDEX "past_instance_project_id_uuid" ON "past_instance" ("project_id", "uuid");
-CREATE INDEX "instance_usage" ON "instance" ("project_id", "uuid") WHERE "launched_at" IS NOT NULL;
+CREATE INDEX "instance_usage" ON "instance" ("project_id", "uuid") WHERE "terminated_at" IS NOT NULL;
 DROP INDEX "flavor_deleted_at";
 CREATE INDEX "flavor_deleted_at_flavor_id" ON "flavor" ("deleted_at", "flavor_id");

@@ -13,6 +13,7 @@ from nova0.controller.errors import ApiError
 TRUE, FALSE = peewee.SQL("(1 = 1)"), peewee.SQL("(1 = 0)")
 Position = Sequence[Any]  # a row's values of the sort keys
 GROWTH = 8  # A search for rows that pass a filter in Python reads this many times as many rows in each round.
+MAX_SELECTIVE_ROWS = 500
 
 
 def all_of(conditions: Iterable[Any]) -> Any:
@@ -22,6 +23,15 @@ def all_of(conditions: Iterable[Any]) -> Any:
 
 def any_of(conditions: Iterable[Any]) -> Any:
     return peewee.NodeList(list(conditions) or [FALSE], " OR ", parens=True)
+
+
+def selective(key: Any, condition: Any) -> Any | None:
+    """Return `condition` in a form that starts from its own index, or None if it matches many rows.
+
+    SQLite otherwise reads a whole table in page order. `key` is a unique column. This needs a transaction.
+    """
+    matching = key.model.select(key).where(condition)
+    return None if matching.select(TRUE).offset(MAX_SELECTIVE_ROWS).limit(1).scalar() else key.in_(matching)
 
 
 class Order:
