@@ -23,11 +23,14 @@ from gevent.event import Event
 from nova0 import __version__, log
 from nova0.config import CONF
 from nova0.mesh.errors import MeshError
+from nova0.mesh.transport import buffers
 from nova0.processes import legacy_lock, report, watchdog
 from nova0.processes.node_options import state_dir
 from nova0.system import atomic_file
+from nova0.system.threads import offload
 
 logger = logging.getLogger(__name__)
+TRIM_INTERVAL_S = 60.0  # The C library keeps freed memory until it is asked to return it.
 YOUNG_OBJECTS = 5000  # With the default of 700, a single request for a list causes several garbage collections.
 
 
@@ -63,7 +66,8 @@ def run(name: str) -> int:
             with ExitStack() as announcements:
                 for one, process in started.items():
                     announcements.enter_context(announced(one, process.facts()))
-                end.wait()
+                while not end.wait(TRIM_INTERVAL_S):
+                    offload(buffers.give_back)
             for process in reversed(started.values()):
                 process.stop()
     except Exception as error:

@@ -21,7 +21,7 @@ from nova0.cli.cloud import clouds, seed, ssh_key
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.cluster import controllers, first_start, host_names, leaving
 from nova0.cli.failure import Failure, NoCloud
-from nova0.cli.machine import outside, processes, settings, start
+from nova0.cli.machine import outside, processes, settings, start, wait
 from nova0.cli.machine import role as roles
 from nova0.cli.machine.person import Person, caller
 from nova0.cli.machine.role import Role
@@ -122,8 +122,8 @@ def run(role: Role, state_path: Path, *, daemon: bool, seeding: bool, began: flo
     try:
         return running.follow()
     except KeyboardInterrupt:
-        print("nova0: stopped; guests keep running. Run `nova0 up` to resume", file=sys.stderr)
-        return 130
+        print(wait.STOPPED, file=sys.stderr)
+        return wait.EXIT_STOPPED
 
 
 def _renew_certificates(state_path: Path) -> None:

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
+import signal
 import subprocess
 import sys
 import time
@@ -12,7 +15,7 @@ from typing import Any
 
 from nova0 import log
 from nova0.cli.failure import Failure
-from nova0.cli.machine import processes, shutdown
+from nova0.cli.machine import processes, shutdown, wait
 from nova0.cli.machine.role import Role
 from nova0.config import CONF
 
@@ -28,16 +31,38 @@ class Running:
     facts: dict[str, dict[str, Any]]
 
     def follow(self) -> int:
-        """Wait for its end; Ctrl-C or SIGTERM here ends it. Guests run on."""
+        """Wait until the supervisor exits, and stop it on Ctrl-C or SIGTERM. Guests keep running.
+
+        If this process is the command `nova0`, a smaller program replaces it, and the call does not return."""
         try:
+            if _is_the_command() and self.supervisor.poll() is None:
+                self._exec_waiter()
             return self.supervisor.wait()
         except KeyboardInterrupt:
             self.end()
             raise
 
+    def _exec_waiter(self) -> None:
+        assert self.supervisor.stdin is not None
+        os.set_inheritable(self.supervisor.stdin.fileno(), True)  # The supervisor exits when this pipe closes.
+        sys.stdout.flush()
+        sys.stderr.flush()
+        mask = signal.pthread_sigmask(signal.SIG_BLOCK, wait.STOP_SIGNALS)
+        with contextlib.suppress(OSError):
+            arguments = [str(self.supervisor.pid), Path("/proc/self/comm").read_text().strip(), *sys.orig_argv[1:]]
+            os.execv(sys.executable, [sys.executable, "-I", "-S", wait.__file__, *arguments])  # noqa: S606
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+
     def end(self) -> None:
         self.supervisor.terminate()
         self.supervisor.wait()
+
+
+def _is_the_command() -> bool:
+    """Return False if another Python program has called `main`, and expects it to return."""
+    program = sys.modules["__main__"]
+    module = getattr(program.__spec__, "name", "")
+    return module == "nova0.cli.main" or Path(getattr(program, "__file__", "")).name == "nova0"
 
 
 def start(role: Role, state_path: Path, *, daemon: bool) -> subprocess.Popen[bytes]:

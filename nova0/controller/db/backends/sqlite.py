@@ -71,7 +71,7 @@ class SqliteConnection(Connection, peewee.SqliteDatabase):
         if write and not path.exists():
             path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
             os.close(os.open(path, os.O_CREAT | os.O_WRONLY, 0o600))
-        pragmas = {**(_WRITING if write else {"query_only": 1}), "busy_timeout": BUSY_MS, "cache_size": -16000}  # KiB
+        pragmas = {**(_WRITING if write else {"query_only": 1}), "busy_timeout": BUSY_MS, "cache_size": -2000}  # KiB
         address = f"{path.absolute().as_uri()}?mode={'rw' if write else 'ro'}"
         super().__init__(address, uri=True, pragmas=pragmas, thread_safe=False, cached_statements=CACHED_STATEMENTS)
 

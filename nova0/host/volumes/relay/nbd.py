@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from typing import NamedTuple
 
 CACHED_SUFFIX = "-cached"  # An export with this suffix acknowledges writes before they are flushed.
 MAX_PAYLOAD = 32 * 1024**2
@@ -36,16 +36,14 @@ class ProtocolError(ConnectionError):
     """The peer has violated the protocol or refused the session."""
 
 
-@dataclass(frozen=True)
-class Session:
+class Session(NamedTuple):
     """Holds a server's description of its export, which the relay repeats to its own clients."""
 
     information: tuple[bytes, ...]
     contexts: tuple[bytes, ...]
 
 
-@dataclass
-class Peer:
+class Peer(NamedTuple):
     """Provides blocking I/O with the semantics of the socket methods `recv` and `sendall`."""
 
     receive: Callable[[int], bytes]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import socket
 import ssl
-from dataclasses import dataclass
+from typing import NamedTuple
 
 from nova0.host.volumes.relay import nbd
 from nova0.host.volumes.relay.channel import Channel, TlsChannel
@@ -15,8 +15,7 @@ CONNECT_TIMEOUT_S, HANDSHAKE_TIMEOUT_S = 5.0, 15.0
 REPLAY_DEPTH = 16
 
 
-@dataclass(frozen=True)
-class Upstream:
+class Upstream(NamedTuple):
     """`names` are the exports to try, in order. `local_socket` exists only while no other host has an export."""
 
     names: list[str]
