@@ -54,6 +54,7 @@ from nova0.rpcapi.volume import VolumeAPI
 from nova0.system import paths
 
 log = logging.getLogger(__name__)
+_USERS = ("admin", "demo")
 
 
 class ControllerProcess:
@@ -75,8 +76,9 @@ class ControllerProcess:
         store_facts = self.store.write(lambda: facts.opened(cluster, take_over=taken))
         self.witness = Witness(store_facts.store_id, cluster, store_facts.boot, in_file=isinstance(self.location, Path))
         self.see_store()
+        generated = [user for user in _USERS if not _password_file(state_dir, user).exists()]
         known = passwords(state_dir)
-        bootstrap(self.store, known["admin"], known["demo"])
+        bootstrap(self.store, known["admin"], known["demo"], generated=generated)
         self.store.write(seed_flavors)
         self.controller = Controller(
             self.store,
@@ -234,13 +236,17 @@ def public_url() -> str:
     return f"{scheme}://{CONF.api.osapi_listen}:{CONF.api.osapi_listen_port}"
 
 
+def _password_file(state_dir: Path, user: str) -> Path:
+    return state_dir / "secrets" / f"{user}.password"
+
+
 def passwords(state_dir: Path) -> dict[str, str]:
     """{user: password} of admin and demo: generated once, each in a file of mode 0600."""
     from nova0.mesh.trust.keys import write_secret
 
     found = {}
-    for user in ("admin", "demo"):
-        path = state_dir / "secrets" / f"{user}.password"
+    for user in _USERS:
+        path = _password_file(state_dir, user)
         if not path.exists():
             path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
             write_secret(path, secrets.token_urlsafe(18).encode())

@@ -17,6 +17,8 @@ def check(look: Look) -> list[Finding]:
 
 def of(api_url: str) -> Finding | None:
     """nova0's own commands go straight to it; others heed the environment."""
+    if not any(name.lower().endswith("_proxy") for name in os.environ):
+        return None
     from requests.utils import get_environ_proxies, select_proxy
 
     proxy = select_proxy(api_url, get_environ_proxies(api_url))

@@ -52,10 +52,7 @@ def _serve(folder: Path, port: int, owner: int, hosts: int, external_network: bo
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         gevent.signal_handler(number, end.set)
 
-    from nova0.processes.ephemeral import schema
-
-    with schema.created_meanwhile(folder):
-        from nova0.processes.ephemeral.process import EphemeralProcess
+    from nova0.processes.ephemeral.process import EphemeralProcess
 
     process = EphemeralProcess(folder, port, hosts)
     facts = _seeded(folder, process.url, external_network)

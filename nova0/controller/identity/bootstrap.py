@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import uuid
+from collections.abc import Collection
 
 from gevent.pool import Group
 
@@ -20,16 +21,21 @@ DOMAIN_ID = "default"
 _USERS = (("admin", "admin", "admin"), ("admin", "demo", "admin"), ("demo", "demo", "member"))
 
 
-def bootstrap(store: Store, password: str, demo_password: str | None = None) -> None:
+def bootstrap(
+    store: Store, password: str, demo_password: str | None = None, *, generated: Collection[str] = ()
+) -> None:
     """Make what is missing; `password` is given to users admin and demo where they are made now, never logged;
     `demo_password`, where given, to demo.
 
-    An existing user's password stays.
+    An existing user's password stays. `generated` names the users whose passwords are random, and get a cheap hash.
     """
     given = {"admin": password, "demo": demo_password or password}
     missing = store.read(lambda: [name for name in given if _named(UserRow, name) is None])
-    # slow on purpose: side by side, and outside the transaction
-    hashes = dict(Group().map(lambda name: (name, passwords.hash_password(given[name])), missing))
+
+    def hashed(name: str) -> tuple[str, str]:
+        return name, (passwords.hash_generated if name in generated else passwords.hash_password)(given[name])
+
+    hashes = dict(Group().map(hashed, missing))  # This can be slow, so it runs outside the transaction.
 
     def closure() -> None:
         DomainRow.insert(id=DOMAIN_ID, name="Default", description="The default domain").on_conflict_ignore().execute()

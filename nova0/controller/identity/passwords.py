@@ -19,6 +19,7 @@ from nova0.system.threads import Aside, offload
 
 # What OWASP recommends for 19 MiB. RFC 9106's second choice, 64 MiB and 3 passes, is too much for a small box.
 _HASHER = argon2.PasswordHasher(time_cost=2, memory_cost=19456, parallelism=1)
+_CHEAPEST = argon2.PasswordHasher(time_cost=1, memory_cost=8, parallelism=1)
 _NOBODY = "$argon2id$v=19$m=19456,t=2,p=1$rk9lVJC/TXXCICJuQRW4eQ$8ZdWHiSvzTQTvBjdvfQ0eouAah/mCSEXW/5Yee7i9Os"
 MOST_LENGTH = 4096
 AT_ONCE = 2  # each hash takes its memory and a processor: many log-ins together wait rather than swell
@@ -84,6 +85,11 @@ def hash_password(password: str) -> str:
     """Raises attempts.TooMany."""
     with _TURNS.taken(_OURS):
         return offload(_HASHER.hash, password)
+
+
+def hash_generated(password: str) -> str:
+    """Hash a password of at least 128 random bits. A slow hash would not protect it any better."""
+    return _CHEAPEST.hash(password)
 
 
 def verify(hashed: str | None, password: str, attempt: Attempt) -> bool:

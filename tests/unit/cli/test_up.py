@@ -11,9 +11,11 @@ import pty
 import re
 import signal
 import socket
+import sqlite3
 import stat
 import subprocess
 import sys
+from contextlib import closing
 from datetime import timedelta
 from pathlib import Path
 
@@ -22,7 +24,7 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from nova0.cli.machine import processes
+from nova0.cli.machine import processes, role
 from nova0.controller import certificates
 from tests.ports import free_port
 from tests.stock_client import forked_openstack
@@ -358,6 +360,44 @@ def test_in_the_foreground_an_interrupt_ends_it_with_130(box):
     said = process.communicate(timeout=60)[1]
     assert process.returncode == 130, said
     assert one.run("agents", code=1).stderr.startswith("nova0: nova0 is not running on this machine")
+
+
+@pytest.mark.parametrize(("ending", "code"), [("terminate", 130), ("kill", -signal.SIGKILL), ("down", 0)])
+def test_a_small_program_waits_in_the_foreground(box, ending, code):
+    one = box("front")
+    command = [*NOVA0, "up", "--fake", "--no-seed", "--port", str(one.port), "--host", "front"]
+    with subprocess.Popen(command, env=one.environment, stdout=subprocess.DEVNULL) as process:
+        proc = Path(f"/proc/{process.pid}")
+        try:
+            one.wait(lambda: "wait.py" in (proc / "cmdline").read_text())
+            assert "up\0--fake" in (proc / "cmdline").read_text() and "gevent" not in (proc / "maps").read_text()
+            one.run("agents")
+            one.run("down") if ending == "down" else getattr(process, ending)()
+            assert process.wait(60) == code
+        finally:
+            process.kill()
+    one.wait(lambda: processes.holder(one.state, "up") is None)
+
+
+def test_a_program_that_calls_main_is_not_replaced(box):
+    one = box("front")
+    words = ["up", "--fake", "--no-seed", "--port", str(one.port), "--host", "front"]
+    program = f"from nova0.cli.main import main; print('returned', main({words}))"
+    with subprocess.Popen([sys.executable, "-c", program], env=one.environment, stdout=subprocess.PIPE) as process:
+        assert any(b"nova0 join" in line for line in process.stdout)
+        one.run("down")
+        assert process.stdout.read() == b"returned 0\n"
+
+
+def test_only_a_generated_password_gets_a_cheap_hash(box):
+    one = box("front")
+    role.make_state(one.state)
+    (one.state / "secrets").mkdir()
+    (one.state / "secrets/demo.password").write_text("chosen\n")
+    one.up()
+    with closing(sqlite3.connect(one.state / "store.sqlite")) as database:
+        hashes = dict(database.execute("SELECT name, password_hash FROM user"))
+    assert "$m=19456,t=2," in hashes["demo"] and "$m=8,t=1," in hashes["admin"]
 
 
 @pytest.mark.covers("S055")

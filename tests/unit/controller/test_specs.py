@@ -101,6 +101,27 @@ def test_an_unused_service_is_not_imported(tmp_path):
     assert loaded - agents == {f"{one}spec" for one in packages}
 
 
+START_A_CONTROLLER = """
+import builtins, sys
+def recording(name, importer=None, *rest, imports=builtins.__import__, **more):
+    if (importer or {}).get("__name__", "").startswith("nova0."):
+        print(name.partition(".")[0])
+    return imports(name, importer, *rest, **more)
+builtins.__import__ = recording
+import nova0.processes.controller_start, nova0.controller.api.application
+nova0.controller.api.application.load()
+"""
+# Each library costs time at every start, and memory in every controller. Import a new one where it is first needed.
+LIBRARIES_AT_START = """argon2 bottle cryptography gevent greenlet ifaddr jsonschema msgpack msgspec nova0 oslo_config
+oslo_utils peewee re2 zmq"""
+
+
+@pytest.mark.once
+def test_a_new_controller_imports_only_the_listed_libraries():
+    imported = set(subprocess.check_output([sys.executable, "-c", START_A_CONTROLLER], text=True).split())
+    assert sorted(imported - sys.stdlib_module_names) == LIBRARIES_AT_START.split()
+
+
 def test_a_failed_periodic_task_does_not_skip_the_later_ones(store, tmp_path, monkeypatch, caplog):
     swept = []
     monkeypatch.setattr(data_files, "scan", lambda *_: 1 / 0)

@@ -106,6 +106,18 @@ def test_a_store_of_an_earlier_commit_gets_the_schema_of_a_new_one(archive, tmp_
     assert old.execute_sql(triggers).fetchall() == new.execute_sql(triggers).fetchall()
 
 
+def test_a_new_store_equals_one_that_took_every_step(tmp_path, monkeypatch):
+    assert runner.BASELINE_FILE.read_text() == runner.baseline_text()
+    dumps = []
+    for baseline in (runner.BASELINE, 0):
+        monkeypatch.setattr(runner, "BASELINE", baseline)
+        database = factory.connect(tmp_path / f"{baseline}.sqlite", write=True)
+        runner.run(database)
+        dumps.append((database.schema_version(), list(database.connection().iterdump())))
+        database.close()
+    assert dumps[0] == dumps[1]
+
+
 def test_each_step_of_an_old_store_is_named_in_the_log(tmp_path, caplog, monkeypatch):
     caplog.set_level("INFO")
     steps = runner.numbered()

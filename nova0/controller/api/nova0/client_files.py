@@ -9,8 +9,6 @@ import hashlib
 import shlex
 from pathlib import Path
 
-import yaml
-
 from nova0.config import CONF
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
@@ -31,6 +29,8 @@ export OS_PASSWORD
 @route("GET", "/client/clouds.yaml", needs="public", query=_WHO, query_strict="2.1", gives="text/plain")
 def clouds_yaml(request: Request) -> Answer:
     """For `user`, in `project` (default: that of its name) of `domain_id` (default: default)."""
+    import yaml  # The controller starts faster without it.
+
     entry = {"auth": _auth(request), "region_name": request.services.region, "identity_api_version": "3"}
     if ca := _ca(request):
         entry["cacert"] = f"~/{_FOLDER}/{_file_name(ca)}"

@@ -7,7 +7,6 @@ from typing import Any
 
 import gevent
 
-from nova0 import websocket
 from nova0.config import CONF
 from nova0.controller.api.http import connections
 from nova0.controller.api.request import Answer, Request
@@ -31,6 +30,8 @@ def open_console(request: Request) -> Answer:
     """101 and a WebSocket with the console's bytes; 401 no such token, 403 another client's or from another site's
     page, 409 the server does not run, 426 without the upgrade, 429 too many consoles. A handshake without `Accept` is
     refused without a body."""
+    from nova0 import websocket  # The controller starts faster without its libraries.
+
     headers = websocket.headers_of_accepting(request.header)
     if headers is None:
         why = (
@@ -50,6 +51,8 @@ def open_console(request: Request) -> Answer:
 
 
 def _take_over(request: Request) -> None:
+    from nova0 import websocket
+
     if request.environ.get("nova0.foreign_server"):
         raise Unimplemented("This web server does not support consoles: connect directly to the controller's API port.")
     origin, connection = request.header("Origin"), connections.of(request.environ)

@@ -8,7 +8,6 @@ from typing import Any
 
 import gevent
 
-from nova0 import websocket
 from nova0.controller import errors
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
@@ -54,6 +53,8 @@ def create_shell(request: Request, server_id: str) -> dict[str, str]:
 
 
 def _upgrade(request: Request, server_id: str, connect: Callable[[], End]) -> Answer:
+    from nova0 import websocket  # The controller starts faster without its libraries.
+
     headers = websocket.headers_of_accepting(request.header)
     if headers is None:
         why = (
