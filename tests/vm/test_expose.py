@@ -6,7 +6,6 @@ import json
 import os
 import signal
 
-import msgspec
 import pytest
 
 from nova0.objects.network.topology import kept_view

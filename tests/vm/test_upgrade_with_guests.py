@@ -28,11 +28,11 @@ pytestmark = [pytest.mark.root, pytest.mark.long]
 
 
 class ReleasedLab(MixedLab):
-    """Two hosts in network namespaces. Each has its own libvirtd and its own installation of nova0."""
+    """Hosts in network namespaces. Each has its own libvirtd and its own installation of nova0."""
 
-    def __init__(self, switch: Switch, cache: Path, image: Path, environments: Path, release: Release) -> None:
-        self.environments = {name: Environment(environments / name, release) for name in ("lab1", "lab2")}
-        super().__init__(switch, cache, image, hosts=2, drivers="libvirt")
+    def __init__(self, switch, cache, image: Path, environments: Path, release: Release | None, hosts: int = 2) -> None:
+        super().__init__(switch, cache, image, hosts=hosts, drivers="libvirt")
+        self.environments = {name: Environment(environments / name, release) for name in self.hosts}
         if release is not PREVIEW:
             self._mark_image_as_current()
 
