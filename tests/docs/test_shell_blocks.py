@@ -18,6 +18,7 @@ from tests.unit.cli.test_up import box  # noqa: F401 - a fixture
 
 BLOCK = re.compile(r"^(?:<!-- ([^\n]*) -->\n)?```(\w*)\n(.*?)^```$", re.M | re.S)
 # tests/unit/cli/test_mesh_page.py runs the agent tutorial, and also checks its output.
+# test_home_lab_tutorial.py does the same for the home lab tutorial.
 INTRODUCTION = ["README.md", "docs/tutorial/first-cloud.md", "docs/tutorial/second-host.md"]
 TUTORIALS = [*INTRODUCTION, "docs/tutorial/first-class.md"]
 GUIDES = sorted(str(path.relative_to(REPO)) for path in REPO.glob("docs/how-to/*.md"))
