@@ -15,104 +15,118 @@ nav:
   - index.md
   - Tutorials:
       - tutorial/first-cloud.md
+      - tutorial/home-lab.md
       - tutorial/second-host.md
       - tutorial/first-test.md
       - tutorial/first-class.md
       - tutorial/custom-agent.md
-  - How-to guides:
+  - Install and upgrade:
       - how-to/install.md
       - how-to/firewalls.md
       - how-to/remote-access.md
-      - how-to/upgrade.md
-      - how-to/postgresql.md
-      - how-to/failover.md
-      - how-to/standby.md
-      - how-to/alerts.md
-      - how-to/cells.md
+      - how-to/trusted-certificate.md
       - how-to/api-server.md
-      - how-to/join.md
+      - how-to/upgrade.md
       - how-to/remove-host.md
-      - how-to/evict.md
-      - how-to/keys.md
-      - how-to/migrate.md
-      - how-to/evacuate.md
-      - how-to/quotas.md
-      - how-to/backup.md
-      - how-to/restore.md
-      - how-to/usage-history.md
-      - how-to/troubleshooting.md
-      - how-to/trace.md
+  - Run servers:
       - how-to/servers.md
-      - how-to/instant-servers.md
-      - how-to/from-incus.md
-      - how-to/from-other-hypervisors.md
-      - how-to/from-openstack.md
       - how-to/images.md
       - how-to/install-from-iso.md
-      - how-to/image-stores.md
       - how-to/consoles.md
-      - how-to/volumes.md
-      - how-to/encrypt-volumes.md
-      - how-to/volume-pools.md
-      - how-to/lvm.md
-      - how-to/iscsi.md
+      - how-to/instant-servers.md
+      - how-to/shares.md
+      - how-to/pci-passthrough.md
+      - how-to/heat.md
+      - how-to/kubernetes.md
+  - Run containers:
+      - how-to/containers.md
+      - how-to/oci.md
+      - how-to/oci-updates.md
+      - how-to/oci-registries.md
+      - how-to/docker-in-a-container.md
+  - Move to nova0:
+      - how-to/from-other-hypervisors.md
+      - how-to/from-openstack.md
+      - how-to/from-incus.md
+  - Connect servers:
       - how-to/lan.md
+      - how-to/expose.md
       - how-to/networks.md
       - how-to/floating-ips.md
       - how-to/provider-networks.md
-      - how-to/expose.md
       - how-to/vpn.md
       - how-to/load-balancers.md
       - how-to/dns.md
       - how-to/dns-servers.md
       - how-to/dns-records.md
+  - Store data:
+      - how-to/volumes.md
+      - how-to/volume-pools.md
+      - how-to/lvm.md
+      - how-to/iscsi.md
+      - how-to/encrypt-volumes.md
+      - how-to/image-stores.md
       - how-to/secrets.md
-      - how-to/kubernetes.md
-      - how-to/heat.md
-      - how-to/encrypt-tunnels.md
+  - Back up and restore:
+      - how-to/snapshots.md
+      - how-to/backup.md
+      - how-to/restore.md
+      - how-to/evacuate.md
+  - Monitor and troubleshoot:
+      - how-to/alerts.md
+      - how-to/usage-history.md
+      - how-to/troubleshooting.md
+      - how-to/trace.md
+  - Add hosts and redundancy:
+      - how-to/join.md
+      - how-to/migrate.md
+      - how-to/standby.md
+      - how-to/postgresql.md
+      - how-to/failover.md
+      - how-to/cells.md
+  - Manage users:
+      - how-to/teaching.md
+      - how-to/quotas.md
       - how-to/roles.md
       - how-to/single-sign-on.md
       - how-to/ldap.md
       - how-to/group-roles.md
-      - how-to/trusted-certificate.md
+  - Secure the cloud:
       - how-to/authentication.md
-      - how-to/teaching.md
-      - how-to/aws.md
       - how-to/certificates.md
+      - how-to/encrypt-tunnels.md
+      - how-to/keys.md
+      - how-to/evict.md
+  - Develop against nova0:
       - how-to/testing.md
-      - how-to/containers.md
-      - how-to/oci.md
-      - how-to/oci-updates.md
-      - how-to/oci-registries.md
-      - how-to/shares.md
-      - how-to/docker-in-a-container.md
-      - how-to/snapshots.md
-      - how-to/user-mode-linux.md
-      - how-to/pci-passthrough.md
-      - how-to/vmware.md
-      - how-to/xen.md
-      - how-to/bare-metal.md
+      - how-to/aws.md
       - how-to/write-a-driver.md
+  - Use other drivers:
+      - how-to/user-mode-linux.md
+      - how-to/xen.md
+      - how-to/vmware.md
+      - how-to/bare-metal.md
   - Reference:
       - reference/commands.md
       - reference/options.md
       - reference/ports-and-files.md
       - reference/input-files.md
       - reference/web-ui.md
-      - reference/alerts.md
       - reference/backups.md
+      - reference/alerts.md
+      - reference/glossary.md
       - reference/drivers.md
       - reference/guest-hardware.md
       - reference/server-actions.md
       - reference/operations.md
       - reference/api-differences.md
       - reference/load-balancers.md
+      - reference/api-extensions.md
       - reference/aws.md
       - reference/ec2-instances.md
       - reference/vpc.md
       - reference/s3.md
       - reference/iam.md
-      - reference/api-extensions.md
       - reference/agent-api.md
       - reference/surfaces.md
       - reference/limitations.md
@@ -120,7 +134,6 @@ nav:
       - reference/conformance.md
       - reference/performance.md
       - reference/dependencies.md
-      - reference/glossary.md
   - Explanation:
       - explanation/architecture.md
       - explanation/mesh.md
