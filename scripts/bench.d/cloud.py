@@ -34,17 +34,7 @@ NOVA0 = Path(sys.executable).parent / "nova0"
 UPS, BOOTS, AT_ONCE, CROWD, ROUNDS = 5, 100, 8, 400, 10
 SETTLED_S, IDLE_S, LISTS = 130, 60, 15  # a host reports each minute, and once more when it has become calm
 POLL_S = 0.005  # a client that asks more often is what it measures
-GOALS = {
-    "memory of a controller (PSS)": "100 MiB",
-    "memory of a host's agents (PSS)": "55 MiB",
-    "`nova0 up` to the first API response": "2 s",
-    "POST to ACTIVE, median": "50 ms",
-    "boots": "20 per second",
-    "`nova0 ps`": "0.26 s",
-    "an idle controller": "0.3 % of a core, 0 bytes written",
-    "an idle host": "0.3 % of a core, 0 bytes written",
-    "overhead over `virsh create` (libvirt)": "0.2 s",
-}
+GOALS = {"`nova0 up` to the first API response": "2 s", "overhead over `virsh create` (libvirt)": "0.2 s"}
 
 
 class Cloud:

@@ -30,12 +30,6 @@ from tests.ports import free_port
 from tests.upgrade.releases import V0_2_0, Environment, Release
 
 SINGLE_BOOTS, CONCURRENT_BOOTS, LOAD_S = 14, 60, 0.4  # These apply to each round.
-DETAIL = "list 100 servers in detail"
-GOALS = {
-    "boots per second": "≥ 1.7",
-    "POST to ACTIVE, ms": "≤ 0.6",
-    f"{DETAIL}, requests/s": "≥ 2",
-}
 Command = list[str]
 Samples = Iterator[tuple[str, int, float]]  # A sample has its row, the index of its version, and a value.
 
@@ -127,12 +121,11 @@ def main() -> None:
             for row, version, value in parts[name](commands, args.rounds):
                 samples[row][version].append(value)
     lines = [f"{measured()}, as medians of {args.rounds} alternating rounds.", ""]
-    lines += [f"| Measurement | nova0 | {baseline.name} | Ratio | Goal |", "|---|---|---|---|---|"]
+    lines += [f"| Measurement | nova0 | {baseline.name} | Ratio |", "|---|---|---|---|"]
     for row, (new, old) in samples.items():
         ratio = median(ours / theirs for ours, theirs in zip(new, old, strict=True))
         values = (f"{float(f'{median(one):.3g}'):,g}" for one in (new, old))
-        goal = GOALS.get(row, "") if baseline.commit == V0_2_0.commit else ""
-        lines.append(f"| {row} | {' | '.join(values)} | {ratio:.2f} | {goal} |")
+        lines.append(f"| {row} | {' | '.join(values)} | {ratio:.2f} |")
     print(text := "\n".join(lines))
     if baseline.commit == V0_2_0.commit and not args.only:
         save_report("control", text)

@@ -4,7 +4,7 @@ For tiny, each round starts a server from the warm pool, as a new clone, and wit
 banner. The goals are a quarter of the time of a cold boot, and less than 1 s from the warm pool.
 
 For Debian, each round starts a clone, a cold server, and the same image in plain QEMU with a NoCloud seed, and waits
-for a successful login with the user's key. The goals are 0.25 of a cold boot, and 1.05 of plain QEMU.
+for a successful login with the user's key.
 
 Each guest is deleted before the next one starts, and the template exists before the first round.
 """

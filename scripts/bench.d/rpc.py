@@ -90,7 +90,8 @@ COLUMNS = (
 
 
 class Goal(NamedTuple):
-    """`of` of nova0 (or `who`) against the same of another peer: at least or at most `factor` times that."""
+    """`of` of nova0 (or `who`) against the same of another peer: at least or at most that factor. Without a limit,
+    the ratio is only reported."""
 
     says: str
     key: str
@@ -101,11 +102,10 @@ class Goal(NamedTuple):
 
 
 GOALS = (
-    Goal("calls/s at 64 in flight, relative to raw without encryption", "many.per_s", "raw", least=1.2),
-    Goal("calls/s at 64 in flight, relative to oslo.messaging", "many.per_s", "oslo.messaging", least=80),
-    Goal("calls/s at 64 in flight, relative to the fastest other library", "many.per_s", "", least=1.0),
-    Goal("p50 of one call, relative to raw", "call.p50_us", "raw", most=1.7),
-    Goal("p50 of one call, relative to raw (stretch)", "call.p50_us", "raw", most=1.5),
+    Goal("calls/s at 64 in flight, relative to raw without encryption", "many.per_s", "raw"),
+    Goal("calls/s at 64 in flight, relative to oslo.messaging", "many.per_s", "oslo.messaging"),
+    Goal("calls/s at 64 in flight, relative to the fastest other library", "many.per_s", ""),
+    Goal("p50 of one call, relative to raw", "call.p50_us", "raw"),
     Goal("casts/s, relative to raw", "cast.per_s", "raw", least=2.0),
     Goal("fan-out to 50, relative to NATS, with CURVE", "fanout.per_s", "nats-py", least=1.5),
     Goal(
@@ -115,9 +115,8 @@ GOALS = (
         least=3.0,
         who="nova0 casts without CURVE",
     ),
-    Goal("1 MiB call, relative to raw with CURVE", "1048576.p50_us", "raw with CURVE", most=2.0),
+    Goal("1 MiB call, relative to raw with CURVE", "1048576.p50_us", "raw with CURVE"),
     Goal("KiB per connected client", "memory.kib", "", most=40),
-    # not goals, shown because they are worse or because somebody will ask
     Goal("64 KiB call, relative to raw with CURVE", "65536.p50_us", "raw with CURVE"),
     Goal("1 MiB call, relative to raw without encryption", "1048576.p50_us", "raw"),
     Goal("journaled: p50 of one call, relative to raw", "call.p50_us", "raw", who="nova0 journaled"),

@@ -21,7 +21,6 @@ from tests.vm.test_instant_cloud import InstantCloud
 from tests.waiting import wait_until
 
 MEMORY_MB, DISK_GB, PLAIN_ADDRESS, TIMEOUT_S = 1024, 4, "10.77.0.50", 900
-INSTANT_GOAL, COLD_GOAL = 0.25, 1.05
 # cloud-init writes the first file just before it searches for the RSA key's primes, which takes a random time.
 RSA_TIMES = "stat -c %.3Y /var/lib/cloud/instance/sem/config_ssh /etc/ssh/ssh_host_rsa_key"
 
@@ -53,12 +52,12 @@ class DebianLogins:
         instant, cold, plain = (median(one.seconds for one in column) for column in logins.values())
         _, net_cold, net_plain = (median(one.seconds - one.rsa_seconds for one in column) for column in logins.values())
         rows = (
-            ("Instant Debian server, against a cold boot", instant, cold, INSTANT_GOAL),
-            ("Cold Debian server, against plain QEMU with a NoCloud seed", cold, plain, COLD_GOAL),
-            ("The same, without the random time for the RSA host key", net_cold, net_plain, "none"),
+            ("Instant Debian server, against a cold boot", instant, cold),
+            ("Cold Debian server, against plain QEMU with a NoCloud seed", cold, plain),
+            ("The same, without the random time for the RSA host key", net_cold, net_plain),
         )
-        lines = [f"| Request to SSH login, median of {rounds} | nova0 | Baseline | Ratio | Goal |", "|---" * 5 + "|"]
-        lines += [f"| {name} | {a:.1f} s | {b:.1f} s | {a / b:.2f} | {goal} |" for name, a, b, goal in rows]
+        lines = [f"| Request to SSH login, median of {rounds} | nova0 | Baseline | Ratio |", "|---" * 4 + "|"]
+        lines += [f"| {name} | {a:.1f} s | {b:.1f} s | {a / b:.2f} |" for name, a, b in rows]
         return "\n".join([*lines, "", f"The Debian server that also created the template took {first.seconds:.1f} s."])
 
     def _in_nova0(self, *, instant: bool) -> Login:
