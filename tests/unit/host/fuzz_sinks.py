@@ -176,7 +176,7 @@ def _words(text):
     """Those of nft text that are no numbers, addresses or names of ours."""
     words = re.sub(r"[{};,=!@\"&]|(?<=\s):(?=\s)", " ", text).split()
     values = (
-        r"(?:0x)?[0-9A-Fa-f:./]*(?:-(?:0x)?[0-9a-f]+)?|n0[a-z][0-9a-f]{11}|[a-z46_]+(?:_[0-9a-f]{24,32})+(?:_ranges)?"
+        r"(?:0x)?[0-9A-Fa-f:./]*(?:-(?:0x)?[0-9a-f]+)?|n0[a-z][0-9a-f]{11}|[a-z46_]+(?:_[0-9a-f]{32})+(?:_ranges|_\d+)?"
         r"|(?:to|from)_outside[0-9]+"
     )
     return {word for word in words if not re.fullmatch(values, word)}
