@@ -22,6 +22,8 @@ from tests import stores
 LIVING = 5
 _NOT_REQUESTED = {
     "/nova0/v1/events": "It is a stream.",
+    "/nova0/v1/hosts": "It calls the hosts.",
+    "/nova0/v1/servers/<server_id>/screenshot": "It calls a host.",
     "/nova0/v1/openapi.json": "It is slow, and does not use the database.",
     "/v2.1/os-instance_usage_audit_log": "It is about the past.",
     "/nova0/v1/schedule/load": "It is about the past.",
