@@ -9,9 +9,12 @@ from __future__ import annotations
 
 import argparse
 import ctypes
+import fcntl
 import os
 import re
 import resource
+import socket
+import struct
 import subprocess
 import sys
 import tempfile
@@ -38,7 +41,7 @@ from tests.waiting import wait_until
 
 STARTS, CHANGES = 5, 20
 SETTLE_S, CHANGE_S = 70.0, 0.5  # A host reports once a minute, and needs a moment to apply what it has stored.
-PR_SET_CHILD_SUBREAPER = 36
+PR_SET_CHILD_SUBREAPER, TUNSETIFF, TAP_WITHOUT_HEADER = 36, 0x400454CA, 0x1002
 FIXTURE = "from nova0.testing import EphemeralCloud; EphemeralCloud().start().stop()"
 Samples = Iterator[tuple[str, str, float]]  # A sample has its row, its goal and a value.
 
@@ -188,9 +191,27 @@ def home_lab(release: Release | None, work: Path) -> Samples:
         yield "Memory of a home lab, MiB", "0.75", memory_mib()
 
 
+@contextmanager
+def open_taps() -> Iterator[Callable[[], None]]:
+    """Yield a function that opens each new tap, as a real guest does. A host would keep repairing a closed one."""
+    files: dict[str, int] = {}
+
+    def open_new() -> None:
+        for name in (name for _, name in socket.if_nameindex() if name.startswith("n0t") and name not in files):
+            files[name] = os.open("/dev/net/tun", os.O_RDWR)
+            fcntl.ioctl(files[name], TUNSETIFF, struct.pack("16sH22x", name.encode(), TAP_WITHOUT_HEADER))
+
+    try:
+        yield open_new
+    finally:
+        for file in files.values():
+            os.close(file)
+
+
 def changes(release: Release | None, work: Path) -> Samples:
-    with machine(release, work, NOVA0_NETWORK_DRIVER="linux") as lab, lab.up():
+    with machine(release, work, NOVA0_NETWORK_DRIVER="linux") as lab, lab.up(), open_taps() as open_new_taps:
         lab.boot(100)
+        open_new_taps()
         group = lab.api.request("GET", "/v2.1/os-security-groups", version="2.1").json()["security_groups"][0]["id"]
         view, host = lab.first.state_dir / "networks" / lab.api.network / "view.json", lab.pid("lab1")
 
@@ -205,6 +226,7 @@ def changes(release: Release | None, work: Path) -> Samples:
             written, spent = counter(host, "io", "write_bytes"), cpu_s(host)
             for number in range(CHANGES):
                 change(number)
+                open_new_taps()
                 time.sleep(CHANGE_S)
             written, spent = counter(host, "io", "write_bytes") - written, cpu_s(host) - spent
             return written / 1024 / CHANGES, spent * 1000 / CHANGES

@@ -60,7 +60,7 @@ class AgedCloud:
     def __init__(self, place: Path, deleted: int) -> None:
         self.crowd = crowd_of(place, LIVING + deleted, 1, 1, images=1)
         connection = factory.connect(stores.location(place / "store.sqlite"), write=True)
-        with closing(connection), connection.alone():
+        with connection.alone():
             project_id = ProjectRow.known("name", "demo").id
             for statement in _DELETE:
                 connection.execute_sql(statement, (BORN + LIVING,))
@@ -71,6 +71,8 @@ class AgedCloud:
             for number in range(deleted):
                 PastInstanceRow.insert(uuid=f"{number:08x}-0000-4000-8000-000000000000", **past).execute()
             connection.update_statistics()
+        with closing(connection):
+            connection.execute_sql("VACUUM")  # PostgreSQL would otherwise still read the ports that were just deleted.
         self.crowd.store.write(SlowClock().now)  # The hourly maintenance does this.
         self._variables = {
             "<project_id>": project_id,

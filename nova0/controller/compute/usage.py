@@ -10,6 +10,7 @@ from typing import Any
 
 import msgspec
 
+from nova0.controller.db.base_table import DATABASE
 from nova0.controller.db.compute_tables import InstanceRow, PastInstanceRow
 from nova0.controller.db.sql.pages import TRUE, selective
 
@@ -63,9 +64,9 @@ def _ran(
         table.uuid > after, table.launched_at.is_null(False), table.launched_at < stop
     )
     query, ended = query.order_by(table.uuid).limit(most), table.terminated_at > start
-    # The concatenation keeps the database from using the project's index, which also lists all deleted servers.
-    by_index = TRUE if project_id is None else table.project_id == project_id
-    by_filter = TRUE if project_id is None else table.project_id.concat("") == project_id
+    by_index = by_filter = TRUE if project_id is None else table.project_id == project_id
+    if project_id is not None and DATABASE.dialect == "sqlite":
+        by_filter = table.project_id.concat("") == project_id  # The project's index also lists all deleted servers.
     few = selective(table.uuid, ended)
     running = query.where(table.terminated_at.is_null(), by_filter)
     return [*running, *(query.where(ended, by_index) if few is None else query.where(few, by_filter))]

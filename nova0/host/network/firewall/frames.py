@@ -5,6 +5,7 @@ router. Each device of a network finds its chain by a map, so a frame costs the 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import lru_cache
 from ipaddress import ip_address
 
 from nova0.host.network.firewall import marks
@@ -375,8 +376,14 @@ def _metadata_by_port(port: Port, service: str, guest: str) -> list[str]:
 
 def _each(line: str, addresses: Iterable[str], version: int) -> list[str]:
     """The line with those of that family in place of "{}"; none where there are none."""
+    operand = _operand(tuple(addresses), version)
+    return [line.replace("{}", operand)] if operand else []
+
+
+@lru_cache(maxsize=4096)  # Each change of a network writes the rules of all its ports again.
+def _operand(addresses: tuple[str, ...], version: int) -> str:
     found = ranges(addresses, version)
-    return [line.replace("{}", any_of(one if one.num_addresses > 1 else one[0] for one in found))] if found else []
+    return any_of(one if one.num_addresses > 1 else one[0] for one in found) if found else ""
 
 
 def _spans(addresses: Iterable[str], version: int) -> list[str]:
