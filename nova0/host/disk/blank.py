@@ -10,6 +10,7 @@ from pathlib import Path
 from nova0.objects.errors import DriverError, NoSpace
 from nova0.objects.instance import BlankDisk, Instance
 from nova0.system import atomic_file, programs
+from nova0.system.packages import local_name
 from nova0.system.threads import offload
 
 TIMEOUT_S = 120
@@ -48,7 +49,7 @@ def _run(package: str, name: str, *words: str | Path) -> None:
     try:
         done = programs.run([name, *map(str, words)], env=env, timeout_s=TIMEOUT_S)
     except FileNotFoundError:
-        raise DriverError(f"cannot create a blank disk: {name} was not found: install {package}") from None
+        raise DriverError(f"cannot create a blank disk: {name} was not found: install {local_name(package)}") from None
     except subprocess.TimeoutExpired:
         raise DriverError(
             f"cannot create a blank disk: {name} took more than {TIMEOUT_S} s: request a smaller disk"

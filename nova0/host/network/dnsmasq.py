@@ -24,6 +24,7 @@ from nova0.objects.fields import holds_control
 from nova0.objects.network.topology import METADATA, NO_DNS, NetworkView, Port, Subnet, Subnet6
 from nova0.system import atomic_file, programs
 from nova0.system.daemons import Daemon, Process
+from nova0.system.packages import local_name
 
 LEASE_TIME = "24h"
 LEASE_TIME6 = "10m"  # a lease is of a client's identifier: a guest that was rebuilt has another, and waits so long
@@ -170,7 +171,7 @@ class Dhcp:
     def _start(self, inside: str) -> None:
         program = shutil.which("dnsmasq", path=PATH)
         if program is None:
-            raise NetworkError(f"{self.host}: dnsmasq was not found: install dnsmasq-base")
+            raise NetworkError(f"{self.host}: dnsmasq was not found: install {local_name('dnsmasq-base')}")
         done = programs.run([*entering(inside), program, f"--conf-file={self._config}"])
         if done.returncode:
             words = " ".join(done.stderr.split())[-300:]

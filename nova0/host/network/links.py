@@ -17,6 +17,7 @@ from nova0.host.network.requirements import ENVIRONMENT
 from nova0.objects.errors import NetworkError
 from nova0.objects.fields import holds_control
 from nova0.system import programs
+from nova0.system.packages import local_name
 
 EVERY_OTHER = "00:00:00:00:00:00"  # in the entries of a tunnel: for each MAC that has none
 
@@ -260,7 +261,7 @@ def _run(host: str, step: str, command: list[str], text: str) -> str:
         done = programs.run(command, text, env=ENVIRONMENT)
     except FileNotFoundError as error:
         package = "util-linux" if command[0] == "nsenter" else "iproute2"
-        raise NetworkError(f"{host}: {step}: {command[0]} was not found: install {package}") from error
+        raise NetworkError(f"{host}: {step}: {command[0]} was not found: install {local_name(package)}") from error
     if done.returncode:
         words = " ".join(done.stderr.split())[-300:]
         remedy = ": run as root" if "not permitted" in words else ""

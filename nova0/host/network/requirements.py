@@ -9,6 +9,7 @@ from pathlib import Path
 from nova0.host.network.namespace import Namespace
 from nova0.objects.errors import NetworkError
 from nova0.system import programs
+from nova0.system.packages import local_name
 
 PATH = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"  # where a plain user's or su's path does not look
 PROGRAMS = (
@@ -36,7 +37,7 @@ def check(host: str) -> None:
         ) from error
     for program, package in PROGRAMS:
         if shutil.which(program, path=PATH) is None:
-            raise NetworkError(f"{host}: {program} was not found: install {package}")
+            raise NetworkError(f"{host}: {program} was not found: install {local_name(package)}")
     if not BRIDGE_NETFILTER.exists():
         programs.run(["modprobe", "br_netfilter"], env=ENVIRONMENT)
         if not BRIDGE_NETFILTER.exists():

@@ -20,6 +20,7 @@ from nova0.objects.errors import NetworkError
 from nova0.objects.fields import holds_control
 from nova0.system import atomic_file, programs
 from nova0.system.daemons import Daemon, wait_until
+from nova0.system.packages import local_name
 
 SOCKETS = Path("/var/run/wireguard")  # where wg looks for a wireguard-go: one folder for all namespaces
 WAIT_S = 10.0
@@ -121,4 +122,4 @@ class Device:
 
     def _need(self, program: str, package: str) -> None:
         if shutil.which(program, path=PATH) is None:
-            raise NetworkError(f"{self.host}: {program} was not found: install {package}")
+            raise NetworkError(f"{self.host}: {program} was not found: install {local_name(package)}")
