@@ -5,13 +5,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, NamedTuple
+from collections.abc import Iterator
+from typing import Any, NamedTuple, Protocol
 
 from nova0.cli import near
 from nova0.cli.failure import Failure
 
-if TYPE_CHECKING:
-    from nova0.cli.cloud.cloud import Cloud
+
+class Client(Protocol):
+    """Is the part of `Cloud` that a look-up needs."""
+
+    def pages(self, service: str, path: str, key: str, **query: Any) -> Iterator[dict[str, Any]]: ...
 
 
 class Api(NamedTuple):
@@ -42,7 +46,7 @@ class Noun(NamedTuple):
     collection: tuple[str, str, str] | None = None  # This service, path and key list the names and IDs.
     has_details: bool = False  # `find` reads PATH/detail, because commands need more than the name and the ID.
 
-    def find(self, cloud: Cloud, name: str, **filters: str) -> dict[str, Any]:
+    def find(self, cloud: Client, name: str, **filters: str) -> dict[str, Any]:
         """Return the resource with this name or ID. Raise Failure unless the collection has exactly one."""
         assert self.collection is not None
         service, path, key = self.collection
