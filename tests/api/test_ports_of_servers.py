@@ -74,7 +74,7 @@ def test_a_move_begins_at_the_guests_host_and_a_forgotten_host_has_no_bindings(c
 
 
 def test_bindings_stay_while_something_is_done_to_the_server(cloud, compute, port):
-    with compute.away():
+    with cloud.controller.engine.paused():  # The stop has then begun, and cannot end.
         assert compute.act(port["device_id"], "os-stop").ok
         refused(
             cloud.admin.post(port["path"] + "/bindings", {"binding": {"host": "lab8"}}),

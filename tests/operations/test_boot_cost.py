@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from nova0.controller import assembly
 from nova0.controller.compute.operations import boot
 from nova0.controller.db.sql.connection import DATABASE
+from nova0.controller.network import announcer
 from nova0.host.operations import prepare
 from nova0.objects.host import SERVICE_VERSION
 from tests import writer_time
@@ -122,7 +122,7 @@ def test_a_busy_host_fetches_the_view_with_the_members_of_the_security_group(wor
 def test_only_new_servers_wait_for_the_pause_of_their_network(world, monkeypatch):
     teller, views = world.machines[CONTROLLER].networks, watch_views(world, monkeypatch)
     wait_until(lambda: not (teller._paused or teller._grown or teller._servers))
-    monkeypatch.setattr(assembly, "PAUSE_PER_PORT_S", 3600)
+    monkeypatch.setattr(announcer, "PAUSE_PER_PORT_S", 3600)
     world.boot(host="lab1")
     [network] = wait_until(lambda: teller._paused)
     for count, announce in ((2, lambda: teller.changed([network])), (3, lambda: teller._end_pause(network))):

@@ -6,6 +6,7 @@ import pytest
 from gevent.event import Event
 
 from nova0.controller.conductor import base, engine, execution, operation
+from nova0.controller.db.base_table import DATABASE
 from nova0.mesh.errors import BadArguments, Cancelled, OutcomeUnknown
 from nova0.objects.errors import DriverError
 from nova0.objects.host import GuestInfo
@@ -61,6 +62,10 @@ def test_an_error_of_megabytes_is_cut_where_it_enters(cloud, caplog):
     def script(uuid, *args):
         raise DriverError("no " * 2_000_000)
 
+    def stored_bytes():
+        return cloud.store.read(lambda: DATABASE.pragma("page_count") * DATABASE.pragma("page_size"))
+
+    before = stored_bytes()
     evil.script["prepare"] = evil.script["delete"] = script
     uuid = cloud.boot()
     assert cloud.settled(uuid).host == "good"
@@ -68,7 +73,7 @@ def test_an_error_of_megabytes_is_cut_where_it_enters(cloud, caplog):
     evil.script = {"delete": script}
     cloud.ask("delete", uuid)
     wait_until(lambda: cloud.row(uuid).deleted_at)
-    assert (cloud.tmp_path / "store.sqlite").stat().st_size < 2_000_000
+    assert stored_bytes() < before + 200_000
     wal = cloud.tmp_path / "store.sqlite-wal"
     assert not wal.exists() or wal.stat().st_size < 5_000_000
 

@@ -22,6 +22,7 @@ ROOT = Path(__file__).parents[3]
 ALLOWED = {
     ("nova0/cli/backups/worker.py", "main"): "a pipe, and empty lock files",
     ("nova0/replica/backup_directory.py", "Directory.set_aside"): "a rename that the next verification can repeat",
+    ("nova0/cli/machine/wait.py", "main"): "the name of the process",
     ("nova0/cli/servers/applications.py", "_upload"): "a scratch directory, which is removed after the upload",
     ("nova0/cli/servers/directory_copy.py", "_extract"): "shutil writes into atomic_file's stream",
     ("nova0/cli/servers/directory_copy.py", "download"): "a scratch file",
