@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import re2
-from peewee import SQL, Expression
+from peewee import SQL
 
 from nova0.controller.db.compute_tables import CHANGED_AT
 from nova0.controller.db.compute_tables import InstanceRow as I
@@ -66,7 +66,7 @@ _PLAIN = re.compile(r"[A-Za-z0-9 _-]*")  # finds itself and nothing else
 class Asked:
     """What a list asks for. `where`: conditions on columns; texts are regular expressions where Nova says so."""
 
-    where: list[Expression] = field(default_factory=list)
+    where: list[Any] = field(default_factory=list)
     changed_since: float | None = None
     name: str | None = None
     texts: dict[str, str] = field(default_factory=dict)  # by key of SORT_COLUMNS, or reservation_id
