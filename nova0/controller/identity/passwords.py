@@ -93,8 +93,11 @@ def hash_generated(password: str) -> str:
 
 
 def verify(hashed: str | None, password: str, attempt: Attempt) -> bool:
-    """Whether `password` is the one; said to `attempt`, too. Takes as long for a user that doesn't exist (None): names
-    can't be probed. Raises attempts.TooMany."""
+    """Return whether the password matches, and record the result in `attempt`. Raise attempts.TooMany.
+
+    A missing user (None) takes as long as a chosen password, so names cannot be probed. Only the generated passwords of
+    admin and demo are faster, and those names are public.
+    """
     if len(password) > MOST_LENGTH:
         hashed, password = None, ""  # wrong; and it takes its turn, or such guesses could be made by the thousand
     with _TURNS.taken(attempt):

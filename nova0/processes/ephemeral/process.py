@@ -80,7 +80,7 @@ class EphemeralProcess:
 
 
 def _start_hosts(controller: Node, count: int) -> list[ComputeHost]:
-    gevent.idle()  # The event loop imports the host code while it waits for other work, such as password hashes.
+    gevent.idle()  # The event loop imports the host code while it waits for other work, such as a commit.
     from nova0.processes.ephemeral import hosts
 
     return hosts.start(controller, count)
