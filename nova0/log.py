@@ -16,6 +16,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
+from nova0.system.log_files import MAX_BYTES, make_folder, opener, plain
 from nova0.trace import propagation
 
 LOG = logging.getLogger(__name__)
@@ -23,21 +24,13 @@ request: ContextVar[dict[str, Any] | None] = ContextVar("nova0_request", default
 """request_id, project_id, user_id and traceparent of what the current greenlet works for; set at the HTTP edge and
 when a mesh call carries a context."""
 
-FILE_MODE, FOLDER_MODE = 0o640, 0o750
-MOST_BYTES, KEPT = 20 * 1024 * 1024, 4  # of one file, and older ones beside it
+KEPT = 4  # This many rotated files are kept.
 _UNDER_ERROR = "    "  # before each line of a traceback: nothing an error says can pass for a line of its own
 
 
 def current_project() -> str:
     """Return the project of the request that the current greenlet serves, or an empty text."""
     return str((request.get() or {}).get("project_id") or "")
-
-
-def plain(text: str) -> str:
-    """`text` in one line that does nothing to a terminal: what can't be printed stands as \\n, \\x1b, \\u202e ..."""
-    if text.isprintable():
-        return text
-    return "".join(char if char.isprintable() else repr(char)[1:-1] for char in text)
 
 
 class _Context(logging.Filter):
@@ -102,38 +95,8 @@ class _File(RotatingFileHandler):
                 self.stream = self._open()
 
 
-def opener(path: str, flags: int) -> int:
-    """For open(): makes the file with FILE_MODE, and corrects the mode of one that is there."""
-    descriptor = os.open(path, flags | os.O_CLOEXEC, FILE_MODE)
-    try:
-        if os.fstat(descriptor).st_mode & 0o777 & ~FILE_MODE:
-            os.fchmod(descriptor, FILE_MODE)
-    except OSError:
-        pass  # another user's file that we may write to
-    return descriptor
-
-
-def make_folder(folder: Path) -> None:
-    """The folder of log files, and what lies in it, for their owner and group only. Raises OSError."""
-    folder.mkdir(parents=True, exist_ok=True, mode=FOLDER_MODE)
-    for place, mode in ((folder, FOLDER_MODE), *((path, FILE_MODE) for path in folder.glob("*.log*"))):
-        try:
-            if not place.is_symlink() and place.stat().st_mode & 0o777 & ~mode:
-                place.chmod(mode)
-        except OSError:
-            continue  # gone meanwhile, or another user's
-
-
-def turn_over(path: Path, most_bytes: int = MOST_BYTES) -> bool:
-    """NAME.log becomes NAME.log.1 once it has `most_bytes`: for what writes a line now and then. True where it did."""
-    if not path.exists() or path.stat().st_size < most_bytes:
-        return False
-    path.replace(path.with_name(path.name + ".1"))
-    return True
-
-
 def setup(
-    level: str = "INFO", path: str | None = None, *, most_bytes: int = MOST_BYTES, kept: int = KEPT, of: str = ""
+    level: str = "INFO", path: str | None = None, *, most_bytes: int = MAX_BYTES, kept: int = KEPT, of: str = ""
 ) -> None:
     """Log to `path`, turned over at `most_bytes` with `kept` old ones beside it, or to standard error. Called once at
     a process's entry.

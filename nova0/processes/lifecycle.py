@@ -26,7 +26,7 @@ from nova0.mesh.errors import MeshError
 from nova0.mesh.transport import buffers
 from nova0.processes import legacy_lock, report, watchdog
 from nova0.processes.node_options import state_dir
-from nova0.system import atomic_file
+from nova0.system import atomic_file, log_files
 from nova0.system.threads import offload
 
 logger = logging.getLogger(__name__)
@@ -73,7 +73,7 @@ def run(name: str) -> int:
     except Exception as error:
         logger.debug("start failed", exc_info=True)
         reason = error.message if isinstance(error, MeshError) else error
-        print(f"nova0 {name}: {log.plain(str(reason))}", file=sys.stderr, flush=True)
+        print(f"nova0 {name}: {log_files.plain(str(reason))}", file=sys.stderr, flush=True)
         return 1
     return 0
 

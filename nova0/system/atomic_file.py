@@ -16,7 +16,10 @@ import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import BinaryIO
+
+TYPE_CHECKING = False  # The supervisor imports this module, and `typing` would add to its memory.
+if TYPE_CHECKING:
+    from typing import BinaryIO
 
 # What a disk says that takes nothing more: no space, a quota, a file size limit, read-only, failing.
 DISK_ERRORS = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EROFS, errno.EIO})

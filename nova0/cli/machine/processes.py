@@ -9,12 +9,14 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
 
 from nova0 import __version__
-from nova0.cli.machine import kept_token
 from nova0.processes import legacy_lock
 from nova0.system import atomic_file
+
+TYPE_CHECKING = False  # The supervisor imports this module, and `typing` would add to its memory.
+if TYPE_CHECKING:
+    from typing import Any
 
 BUNDLES = ("controller", "host")
 STOP_WITHIN_S = 20.0
@@ -90,6 +92,8 @@ def only_one(state_path: Path, name: str) -> Iterator[bool]:
 
 def stop(state_path: Path) -> list[str]:
     """End the supervisor, then processes left without one; SIGKILL as the last resort. Names of what was stopped."""
+    from nova0.cli.machine import kept_token  # It loads OpenSSL, which the supervisor does not need.
+
     stopped = []
     for name, wait_s in (("up", STOP_WITHIN_S + 5), ("controller", STOP_WITHIN_S), ("host", STOP_WITHIN_S)):
         pid = holder(state_path, name)

@@ -8,10 +8,9 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from nova0 import log
 from nova0.cli.failure import Failure
 from nova0.cli.machine import state
-from nova0.system import atomic_file, paths
+from nova0.system import atomic_file, log_files, paths
 
 if TYPE_CHECKING:
     from nova0.host.virt.driver import Driver
@@ -108,7 +107,7 @@ def make_state(state_path: Path) -> None:
             raise PermissionError(13, "not writable by this user")
         state.take(state_path)
         (state_path / "run").mkdir(exist_ok=True, mode=0o755)
-        log.make_folder(state_path / "log")
+        log_files.make_folder(state_path / "log")
     except OSError as error:
         raise Failure(
             f"{state_path}: {error.strerror}: use sudo, or set NOVA0_STATE_PATH to a directory that you own"

@@ -13,11 +13,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from nova0 import log
 from nova0.cli.failure import Failure
 from nova0.cli.machine import processes, shutdown, wait
 from nova0.cli.machine.role import Role
 from nova0.config import CONF
+from nova0.system import log_files
 
 LOOK_EVERY_S = 0.02
 MAX_POLL_INTERVAL_S = 2.0
@@ -76,9 +76,9 @@ def start(role: Role, state_path: Path, *, daemon: bool) -> subprocess.Popen[byt
     environment = role.for_children(state_path)
     if daemon:
         path = state_path / "log/up.log"
-        log.make_folder(path.parent)
-        log.turn_over(path)
-        with open(path, "ab", opener=log.opener) as out:
+        log_files.make_folder(path.parent)
+        log_files.turn_over(path)
+        with open(path, "ab", opener=log_files.opener) as out:
             return subprocess.Popen(
                 command,
                 env=environment,

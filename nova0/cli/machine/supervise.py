@@ -17,9 +17,8 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from nova0 import log
 from nova0.cli.machine import processes, watchdog
-from nova0.system import paths
+from nova0.system import log_files, paths
 
 FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.5, 30.0
 STEADY_AFTER_S = 60.0  # having run this long, its next death counts as the first
@@ -40,9 +39,9 @@ class Child:
         self.watch: watchdog.Watch | None = None
 
     def start(self) -> None:
-        log.make_folder(self.log.parent)
+        log_files.make_folder(self.log.parent)
         heartbeats, given = os.pipe()
-        with open(self.log, "ab", opener=log.opener) as out:
+        with open(self.log, "ab", opener=log_files.opener) as out:
             self.process = subprocess.Popen(
                 [sys.executable, "-P", "-m", "nova0.cli.main", "agent", "run", self.name],
                 stdin=subprocess.DEVNULL,
@@ -103,7 +102,7 @@ def last_line(log_file: Path) -> str:
     """The last thing a process wrote, for people."""
     with contextlib.suppress(OSError):
         lines = log_file.read_bytes()[-2000:].decode(errors="replace").strip().splitlines()
-        return log.plain(lines[-1].strip()[:300]) if lines else ""
+        return log_files.plain(lines[-1].strip()[:300]) if lines else ""
     return ""
 
 
@@ -171,11 +170,11 @@ def _drain(reader: int) -> None:
 def _say(line: str) -> None:
     with contextlib.suppress(OSError):
         own = Path(os.environ.get("NOVA0_STATE_PATH", "")) / "log/up.log"
-        if os.path.exists(own) and os.path.samestat(os.stat(own), os.fstat(2)) and log.turn_over(own):
-            with open(own, "ab", opener=log.opener) as out:
+        if os.path.exists(own) and os.path.samestat(os.stat(own), os.fstat(2)) and log_files.turn_over(own):
+            with open(own, "ab", opener=log_files.opener) as out:
                 os.dup2(out.fileno(), 1)
                 os.dup2(out.fileno(), 2)
-        print(f"nova0: {log.plain(line)}", file=sys.stderr, flush=True)
+        print(f"nova0: {log_files.plain(line)}", file=sys.stderr, flush=True)
 
 
 if __name__ == "__main__":

@@ -28,8 +28,8 @@ from nova0.controller.heat.checkpoints import Report, Stopped
 from nova0.controller.heat.tables import HeatRow
 from nova0.controller.identity import passwords
 from nova0.controller.services import Services
-from nova0.log import make_folder
 from nova0.objects.fields import one_line
+from nova0.system.log_files import make_folder
 from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from html import escape
 
 from nova0.controller.traces.path import Hop, RequestPath
-from nova0.log import plain
+from nova0.system.log_files import plain
 from nova0.trace.spans import LANES
 
 WIDTH, FIRST_X, LANE_WIDTH = 1040, 132, 138

@@ -16,7 +16,7 @@ import gevent
 import peewee
 from gevent.event import Event
 
-from nova0 import __version__, log
+from nova0 import __version__
 from nova0.agents.redundancy import FailoverAgent
 from nova0.config import CONF
 from nova0.controller import assembly
@@ -40,7 +40,7 @@ from nova0.processes.failover.forwarding import Forwarder
 from nova0.processes.failover.leader_agent import LeaderAgent
 from nova0.processes.tls_agents import FollowerAgent
 from nova0.replica.directory import Directory
-from nova0.system import atomic_file, paths
+from nova0.system import atomic_file, log_files, paths
 from nova0.system.threads import Mailbox, offload
 
 LOG = logging.getLogger(__name__)
@@ -200,6 +200,6 @@ class FailoverProcess:
             step(*arguments)
         except Exception as error:
             LOG.debug("the step failed", exc_info=True)
-            os.write(2, f"nova0 controller: {log.plain(str(error))}\n".encode())
+            os.write(2, f"nova0 controller: {log_files.plain(str(error))}\n".encode())
             offload(self._election.stop)
             os._exit(paths.RESTART_EXIT_CODE if isinstance(error, StoreUnavailable) else 1)

@@ -103,13 +103,19 @@ def test_a_childs_log_is_for_owner_and_group_and_the_child_is_told_to_turn_it_ov
 def test_the_supervisors_own_log_is_turned_over_while_it_runs(tmp_path):
     (tmp_path / "log").mkdir()
     log = tmp_path / "log" / "up.log"
-    log.write_bytes(b"x" * supervise.log.MOST_BYTES)
+    log.write_bytes(b"x" * supervise.log_files.MAX_BYTES)
     program = "from nova0.cli.machine import supervise; supervise._say('said \x1b[31m'); supervise._say('again')"
     environment = {**os.environ, "NOVA0_STATE_PATH": str(tmp_path)}
     with open(log, "ab") as out:
         subprocess.run([sys.executable, "-c", program], env=environment, stdout=out, stderr=out, check=True)
     assert log.read_text() == "nova0: said \\x1b[31m\nnova0: again\n"
-    assert (tmp_path / "log" / "up.log.1").stat().st_size == supervise.log.MOST_BYTES
+    assert (tmp_path / "log" / "up.log.1").stat().st_size == supervise.log_files.MAX_BYTES
+
+
+def test_the_supervisor_imports_no_large_module():
+    program = "import sys, nova0.cli.machine.supervise; print(*sys.modules)"
+    imported = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    assert not {"logging", "hashlib", "typing", "gevent"}.intersection(imported)
 
 
 def test_tied_it_ends_when_its_owner_is_gone(supervisor, tmp_path):

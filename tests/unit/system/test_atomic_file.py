@@ -133,7 +133,7 @@ ALLOWED = {
     ("nova0/cli/machine/supervise.py", "Child._look_at_loop"): "a line in a log",
     ("nova0/cli/machine/supervise.py", "_say"): "a line in a log",
     ("nova0/log.py", "_File._open"): "a log: lines appended",
-    ("nova0/log.py", "turn_over"): "renames logs",
+    ("nova0/system/log_files.py", "turn_over"): "renames logs",
     ("nova0/processes/watchdog.py", "_send_heartbeat"): "a pipe",
     ("nova0/cli/commands/mesh_graph.py", "draw"): "renames what Graphviz wrote",
     ("nova0/host/virt/libvirt/console_log.py", "trim"): "a log that QEMU writes: cut in place, under its writer",
