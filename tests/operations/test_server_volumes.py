@@ -45,6 +45,15 @@ def in_guest(world, server):
     return sorted(world.guests(world.show(server)[HOST])[server]["volumes"].values())
 
 
+def test_a_server_starts_although_the_host_of_its_volume_restarts_during_the_export(world, monkeypatch):
+    _, keeper, server, _ = apart(world)
+    world.do(server, "os-stop")
+    crashing = world.machines[keeper]
+    monkeypatch.setattr(crashing.volumes, "set_exports", lambda *_: world.crash(keeper, True))
+    assert world.do(server, "os-start")["status"] == "ACTIVE"
+    assert world.machines[keeper] is not crashing
+
+
 def cinder(world, method, path, body=None, version="3.71"):
     headers = {"OpenStack-API-Version": f"volume {version}"}
     return world.session.request(method, f"{world.url}/volume/v3{path}", json=body, headers=headers)

@@ -302,14 +302,18 @@ class World(Client):
         if host in self.slow:
             self.late.spawn(_late, self.slow[host], partial(send, bus, stub, codec, body))
             raise CallTimeout(f"{host} is slow")
+        # The real mesh resends a call to a restarted host (C12). The conductor's steps must also cope with a timeout.
+        survives_restart = codec.row.repeatable and bus.host == CONTROLLER and not watched
         try:
             answer = send(bus, stub, codec, body)
         except CallTimeout:
             self.crashes.join()  # one that is back at once is back before it is called down
+            if survives_restart and self.machines.get(host, machine) is not machine:
+                return self._call(send, bus, stub, codec, body)
             raise
         if watched:
             self.on_point("after", codec.row.name, host)
-        if host in self.cut or self.machines.get(host) is not machine:
+        if host in self.cut or (self.machines.get(host) is not machine and not survives_restart):
             raise CallTimeout(f"the answer of {host} was lost")
         return answer
 
