@@ -229,6 +229,7 @@ def test_a_volume_is_made_attached_copied_and_deleted(cloud, visit):
     expect(data).to_contain_text("Attached")
     tab.do("Take a snapshot", {"name": "then"}, data)
     data.get_by_role("link", name="holder").click()
+    expect(tab.main.locator("h1")).to_contain_text("holder")  # The previous screen has two rows that name the volume.
     expect(tab.row("data")).to_contain_text("/dev/vdb")
     tab.do("Detach")
     tab.go("volumes")
