@@ -6,4 +6,4 @@ from nova0.moved_modules import Finder
 
 sys.meta_path.insert(0, Finder())
 
-__version__ = "0.4.0.dev0"
+__version__ = "0.5.0.dev0"

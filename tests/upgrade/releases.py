@@ -90,7 +90,8 @@ PREVIEW = Release("1954956", "19549560f93d3e2f7df79d69bd810a1c1436c1da")
 V0_1_0 = Release("954b4249", "954b4249b2e4dd97250eadd087d4b70a52cafd5d")
 V0_2_0 = Release("a8923956", "a89239567cf73dd06e585e3463fd77c6025aa7eb", "0.2.0.dev0")
 V0_3_0 = Release("e8449b0d", "e8449b0d17a7ab54144c940049a358873ba949d3", "0.3.0.dev0")
-RELEASES = (PREVIEW, V0_1_0, V0_2_0, V0_3_0)
+V0_4_0 = Release("193e7305", "193e730549ab968f407c89fd1680ca9c786f3362", "0.4.0.dev0")
+RELEASES = (PREVIEW, V0_1_0, V0_2_0, V0_3_0, V0_4_0)
 
 
 class Environment:
