@@ -274,6 +274,9 @@ class ComputeAgent(ComputeAPI):
         driver = self.machine.driver
         return share.source if driver.simulated else offload(resolve, share, driver.state_dir)
 
+    def share_warnings(self, uuid: str) -> list[str]:
+        return self.machine.driver.share_warnings(uuid)
+
     def doctor(self) -> list[Check]:
         return self._doctor.checks()
 

@@ -206,6 +206,9 @@ class Guests:
     def check_share(self, share: Share) -> str:
         return self._controller.bus.stub(ComputeAPI, share.host or "").check_share(share)
 
+    def share_warnings(self, host: str, instance_uuid: str) -> list[str]:
+        return self._controller.bus.stub(ComputeAPI, host).share_warnings(instance_uuid)
+
     def screenshot(self, host: str, instance_uuid: str, project_id: str) -> bytes:
         """Raises as `console_log`."""
         return self._controller.bus.stub(ComputeAPI, host).screenshot(instance_uuid, project_id)

@@ -59,6 +59,9 @@ class Guests(Protocol):
     def check_share(self, share: Share) -> str:
         """Return the exact source of a new share, as its host has resolved it."""
 
+    def share_warnings(self, host: str, instance_uuid: str) -> list[str]:
+        """Return what the shared directories of a container lack, compared with the host's own."""
+
     def doctor(self, host: str) -> list[Check]: ...
 
     def loads(self, hosts: list[str]) -> dict[str, HostLoad]:

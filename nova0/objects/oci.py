@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import base64
 import posixpath
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from typing import Annotated, Literal, NamedTuple
 
 import msgspec
@@ -89,9 +89,12 @@ def user_data_of(settings: Settings) -> str:
     return base64.b64encode(msgspec.json.encode(settings)).decode()
 
 
-def unmounted_volumes(image_properties: dict[str, str], mount_points: Collection[str]) -> list[str]:
-    """Return the image's VOLUME paths that are on the root disk, because none of the mounts contains them."""
-    paths = {posixpath.normpath("/" + path.lstrip("/")) for path in image_config(image_properties).volumes or ()}
+def unmounted_volumes(
+    image_properties: dict[str, str], mount_points: Collection[str], more: Iterable[str] = ()
+) -> list[str]:
+    """Return the image's VOLUME paths and `more` if they are on the root disk, because no mount contains them."""
+    wanted = (*(image_config(image_properties).volumes or ()), *more)
+    paths = {posixpath.normpath("/" + path.lstrip("/")) for path in wanted}
     mounts = tuple(f"{posixpath.normpath(path)}/" for path in mount_points if path)
     return sorted(path for path in paths if not f"{path}/".startswith(mounts))
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from nova0.objects import mount_path
 from nova0.objects.share import is_mount_point
 
 START_ORDER, START_DELAY = "nova0:start_order", "nova0:start_delay"
@@ -9,6 +10,7 @@ MOUNT = "nova0:mount:"  # The tag of a volume's attachment follows, which a copy
 NO_COPY = "nova0:nocopy:"  # The tag follows here too. With "true", a blank volume does not get the image's files.
 MOUNT_PATH = "nova0:mount_path"  # The Compute API shows the stored path of an attachment under this key.
 MAX_START_ORDER, MAX_START_DELAY_S = 9999, 300
+_READ_ONLY = "the mount option ro is only for shares: omit it, or first run `openstack volume set --read-only VOLUME`"
 _LIMITS = {START_ORDER: MAX_START_ORDER, START_DELAY: MAX_START_DELAY_S}
 
 
@@ -19,9 +21,10 @@ def number(metadata: dict[str, str], key: str) -> int | None:
 
 
 def for_mount(tag: str, text: str) -> dict[str, str]:
-    """Return the properties for the mount point PATH[:nocopy] of the attachment that has a tag."""
-    path = text.removesuffix(":nocopy")
-    return {MOUNT + tag: path} | ({NO_COPY + tag: "true"} if path != text else {})
+    """Return the properties for the mount point PATH[:OPTIONS] of the attachment that has a tag. Raise ValueError."""
+    if (wanted := mount_path.parse(text)).read_only:
+        raise ValueError(_READ_ONLY)
+    return {MOUNT + tag: mount_path.literal(wanted.path)} | ({NO_COPY + tag: "true"} if wanted.no_copy else {})
 
 
 def check(metadata: dict[str, str]) -> None:
@@ -29,7 +32,9 @@ def check(metadata: dict[str, str]) -> None:
     for key, value in metadata.items():
         if key in _LIMITS and number(metadata, key) is None:
             raise ValueError(f"{key} must be a number from 0 to {_LIMITS[key]}")
-        if key.startswith(MOUNT) and not is_mount_point(value):
+        if key.startswith(MOUNT) and mount_path.intended(value) is not None:
+            raise ValueError(_READ_ONLY if mount_path.parse(value).read_only else f"{key} takes no mount options")
+        if key.startswith(MOUNT) and not is_mount_point(mount_path.without_final_slash(value)):
             raise ValueError(f"{key} must be an absolute path such as /srv/data")
         if key.startswith(NO_COPY) and value not in ("true", "false"):
             raise ValueError(f"{key} must be true or false")

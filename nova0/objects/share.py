@@ -13,7 +13,7 @@ from nova0.objects.fields import HostName, Line, Name, Uuid
 Kind = Literal["directory", "usb", "device", "nesting"]
 DIRECTORY, USB, DEVICE = "directory", "usb", "device"
 NESTING = "nesting"  # This is the kind, the name and the source of the share that permits nested containers.
-HINT = "share"  # This scheduler hint attaches shares to a new server, each as NAME[:PATH][:ro].
+HINT = "share"  # This scheduler hint attaches shares to a new server, each as NAME[:PATH][:OPTIONS].
 MAX_SHARES = 16  # A server can have this many.
 
 ShareName = Annotated[str, Meta(pattern=r"\A[A-Za-z0-9][A-Za-z0-9._-]{0,31}\Z")]  # It is also the virtiofs tag.

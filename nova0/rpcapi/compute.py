@@ -444,3 +444,8 @@ class ComputeAPI(Surface):
     def check_share(self, share: Share) -> Line:  # type: ignore[empty-body]
         """Return the real path of a directory, the path of a character device or the full ID of a USB device. Raises
         DriverError if the host does not have it or does not share it."""
+
+    @call(timeout=SHORT, allow=CONTROLLER, repeatable=True)
+    def share_warnings(self, uuid: Uuid) -> list[Line]:  # type: ignore[empty-body]
+        """Return a sentence for each shared directory that does not behave in a container as it does on the host.
+        Raises InstanceNotFound, DriverError."""

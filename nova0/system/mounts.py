@@ -10,17 +10,18 @@ import os
 import struct
 
 NEW_MOUNTS, NEW_USERS, NEW_NETWORK = 0x20000, 0x10000000, 0x40000000
-READ_ONLY, NO_SETUID, NO_DEVICES, NO_SYMLINKS = 0x1, 0x2, 0x4, 0x200000
+READ_ONLY, NO_SETUID, NO_DEVICES, NO_DIRECTORY_TIMES, NO_SYMLINKS = 0x1, 0x2, 0x4, 0x80, 0x200000
 SCRATCH = "/run/nova0-mounts"  # This directory has contents only in private namespaces.
 
 _OPEN_TREE, _MOVE_MOUNT, _MOUNT_SETATTR = 428, 429, 442  # These numbers are the same on all supported architectures.
-_AT_FDCWD, _AT_EMPTY_PATH, _AT_RECURSIVE = -100, 0x1000, 0x8000
+AT_FDCWD, _AT_EMPTY_PATH, _AT_RECURSIVE = -100, 0x1000, 0x8000
 _CLONE, _FROM_EMPTY_PATH, _TO_SYMLINKS, _ID_MAP, _DETACH = 0x1, 0x4, 0x10, 0x100000, 0x2
 _RECURSIVE, _PRIVATE, _SLAVE = 0x4000, 0x40000, 0x80000
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def _call(name: str, *arguments: int | bytes | None) -> int:
+def call(name: str, *arguments: int | bytes | None) -> int:
+    """Call a function of the C library."""
     result: int = getattr(_libc, name)(*(ctypes.c_long(one) if isinstance(one, int) else one for one in arguments))
     if result < 0:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
@@ -28,41 +29,74 @@ def _call(name: str, *arguments: int | bytes | None) -> int:
 
 
 def unshare(kinds: int) -> None:
-    _call("unshare", kinds)
+    call("unshare", kinds)
 
 
 def join(namespace: int) -> None:
     """Enter the namespace that a file descriptor refers to."""
-    _call("setns", namespace, 0)
+    call("setns", namespace, 0)
 
 
 def enter_private_namespace() -> None:
     """Enter a mount namespace whose changes stay invisible to the host, with an empty SCRATCH directory."""
     unshare(NEW_MOUNTS)
-    _call("mount", None, b"/", None, _RECURSIVE | _SLAVE, None)
+    call("mount", None, b"/", None, _RECURSIVE | _SLAVE, None)
     os.makedirs(SCRATCH, exist_ok=True)
-    _call("mount", b"scratch", SCRATCH.encode(), b"tmpfs", 0, b"mode=755")
+    call("mount", b"scratch", SCRATCH.encode(), b"tmpfs", 0, b"mode=755")
 
 
-def clone(source: int, attributes: int = 0, user_namespace: int = 0) -> int:
+def clone(source: int, attributes: int = 0, user_namespace: int = 0, *, recursive: bool = True) -> int:
     """Return a detached copy of the mounts at a file descriptor, with the IDs of `user_namespace` if it is given."""
-    flags = _AT_EMPTY_PATH | _AT_RECURSIVE
-    tree = _call("syscall", _OPEN_TREE, source, b"", flags | _CLONE | os.O_CLOEXEC)
+    flags = _AT_EMPTY_PATH | (_AT_RECURSIVE if recursive else 0)
+    tree = call("syscall", _OPEN_TREE, source, b"", flags | _CLONE | os.O_CLOEXEC)
     settings = struct.pack("4Q", attributes | (_ID_MAP if user_namespace else 0), 0, _PRIVATE, user_namespace)
-    _call("syscall", _MOUNT_SETATTR, tree, b"", flags, settings, len(settings))
+    call("syscall", _MOUNT_SETATTR, tree, b"", flags, settings, len(settings))
     return tree
+
+
+def id_mapping(lines: str) -> int:
+    """Return the descriptor of a user namespace for `clone`. Each line is ID_ON_DISK SHOWN_ID COUNT."""
+    (is_ready, ready), (is_done, done) = os.pipe(), os.pipe()
+    if not (pid := os.fork()):
+        try:
+            os.close(done)
+            unshare(NEW_USERS)
+            os.close(ready)
+            os.read(is_done, 1)
+        finally:
+            os._exit(0)
+    os.close(ready)
+    os.read(is_ready, 1)
+    for name in ("uid_map", "gid_map"):
+        with open(f"/proc/{pid}/{name}", "w") as file:
+            file.write(lines)
+    namespace = os.open(f"/proc/{pid}/ns/user", os.O_RDONLY)
+    for end in (done, is_done, is_ready):
+        os.close(end)
+    os.waitpid(pid, 0)
+    return namespace
+
+
+def remap(target: str, lines: str) -> None:
+    """Replace a mount with one that has the ID mapping of `id_mapping`."""
+    source, users = os.open(target, os.O_PATH), id_mapping(lines)
+    tree = clone(source, user_namespace=users)
+    os.close(source)
+    os.close(users)
+    unmount(target)
+    attach(tree, target)
 
 
 def attach(tree: int, target: str) -> None:
     """Mount the result of `clone`, and close it."""
-    _call("syscall", _MOVE_MOUNT, tree, b"", _AT_FDCWD, os.fsencode(target), _FROM_EMPTY_PATH | _TO_SYMLINKS)
+    call("syscall", _MOVE_MOUNT, tree, b"", AT_FDCWD, os.fsencode(target), _FROM_EMPTY_PATH | _TO_SYMLINKS)
     os.close(tree)
 
 
 def flush(file: int) -> None:
     """Write the cached data of a descriptor's file system to its disk, including the pages of shared mappings."""
-    _call("syncfs", file)
+    call("syncfs", file)
 
 
 def unmount(target: str, *, lazy: bool = False) -> None:
-    _call("umount2", os.fsencode(target), _DETACH if lazy else 0)
+    call("umount2", os.fsencode(target), _DETACH if lazy else 0)

@@ -18,7 +18,9 @@ import uuid
 from pathlib import Path
 
 from nova0.host.virt.driver import GuestDisks
+from nova0.host.virt.lxc import directories
 from nova0.host.virt.lxc.driver import LxcDriver
+from nova0.host.virt.lxc.setup import Setup
 from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
@@ -32,6 +34,13 @@ TUN = Share(
     id=str(uuid.UUID(int=2)), name="tun", host="fresh", kind="device", source="/dev/net/tun", path="/dev/net/tun"
 )
 TIMEOUT_S = 1200
+
+
+def directory(name, path, read_only=False):
+    """Return a share of the directory /srv/NAME."""
+    (source := Path("/srv", name)).mkdir(parents=True, exist_ok=True)
+    id, kind = str(uuid.uuid5(uuid.NAMESPACE_URL, name)), "directory"
+    return Share(id=id, name=source.name, host="fresh", kind=kind, source=str(source), path=path, read_only=read_only)
 
 
 class Container:
@@ -61,7 +70,8 @@ class Container:
 
     def run(self, script):
         """Run a script as the container's root user, with the container's confinement."""
-        attach = self.driver.lxc_command("attach", self.driver.guest(self.uuid))
+        guest = self.driver.guest(self.uuid)
+        attach = [*directories.guard_command(Setup.of(guest)), *self.driver.lxc_command("attach", guest)]
         attach += ["--clear-env", "-v", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "-v", "HOME=/root"]
         done = subprocess.run([*attach, "--", "/bin/sh", "-ec", script], input="", capture_output=True, text=True)
         seconds = Path("/proc/uptime").read_text().split(".")[0]
@@ -123,6 +133,8 @@ def check_nesting(box):
     assert "(enforce)" in Path("/proc", box.driver.init_pid(box.driver.guest(box.uuid)), "attr/current").read_text()
     assert int(box.check("cat /proc/1/uid_map").split()[1]) > 65535
     assert box.check("podman run --rm busybox:local busybox echo from-podman") == "from-podman"
+    box.check("docker run --rm -v /media:/m busybox:local busybox sh -c 'echo x >/m/x; ! busybox chmod u+s /m/x'")
+    box.check("docker run --rm busybox:local busybox chmod u+s /bin/busybox")
 
 
 def main():
@@ -136,7 +148,7 @@ def main():
         box.define(NESTING)
         return 0
     if boot == "1":
-        box.define()
+        box.define(directory("media", "/media"))  # systemd and Docker then run under the guard of shares.
         vpn.define(TUN)
         plain.define()
     for one in (vpn, plain):
@@ -151,7 +163,7 @@ def main():
     check_shared_image_and_memory_limit(plain)
     check_no_nesting(box)
     box.stop()
-    box.define(NESTING)
+    box.define(NESTING, directory("media", "/media"))
     box.start()
     box.wait_for_docker()
     assert box.check("docker info -f '{{.Driver}}'") == "overlay2"

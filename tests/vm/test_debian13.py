@@ -135,6 +135,18 @@ def test_only_containers_with_the_shares_run_compose_and_open_tun_also_after_a_r
     assert subprocess.run([FRESH, *words], check=False).returncode == 0
 
 
+def test_containers_and_the_host_use_one_database_in_a_share():
+    install = (
+        f"apt-get update -q && {INSTALL} python3-venv lxc e2fsprogs bindfs inotify-tools && "
+        "python3 -m venv /opt/nova0 && "
+        "systemctl mask libvirtd libvirt-guests lxc lxc-net && /opt/nova0/bin/pip install -q . && "
+        "/opt/nova0/bin/nova0 image build tiny --container --output /srv"
+    )
+    tree = ["--in", f"{name}-shares"] if (name := os.environ.get("NOVA0_TEST_TREE")) else []
+    words = ["--vm", *tree, "--before", f"[ -e /srv/tiny.tar ] || {{ {install}; }}"]
+    assert subprocess.run([FRESH, *words, "/opt/nova0/bin/python", "-m", "tests.vm.debian13_shares"]).returncode == 0
+
+
 @pytest.mark.supports("libvirt", "pci_passthrough")
 def test_pci_devices_are_passed_through_and_never_given_to_two_servers():
     words = ["--vm", "--iommu", "--before", "scripts/demo --prepare"]

@@ -157,6 +157,7 @@ def run(args: argparse.Namespace) -> Result:
         host_view,
         instant,
         launching,
+        mount_warnings,
         profiles,
         provisioning,
         servers,
@@ -210,6 +211,8 @@ def run(args: argparse.Namespace) -> Result:
             print(f"warning: {failure}: see `nova0 log {servers.typed(args.name)}`", file=sys.stderr)
     if server.get("os-extended-volumes:volumes_attached"):
         host_dependencies.warn(cloud, server["id"], is_moving=args.no_wait)
+    if args.share:
+        mount_warnings.warn(cloud, server_id, args.name)
     if oci.is_oci(image):
         application_settings.warn_of_unmounted_volumes(cloud, server_id, args.name)
     addresses = servers.addresses(server)

@@ -33,7 +33,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.operations import following
-    from nova0.cli.servers import servers, shares
+    from nova0.cli.servers import mount_warnings, servers, shares
 
     cloud = Cloud.of(args)
     server = servers.find(cloud, args.server)
@@ -42,4 +42,5 @@ def run(args: argparse.Namespace) -> Result:
     attached = [
         shares.describe(one) for one in shares.of_server(cloud, server) if args.name in (one["id"], one["name"])
     ]
+    mount_warnings.warn(cloud, server["id"], server["name"])
     return following.result(cloud, args, server, f"has the share {''.join(attached)}")

@@ -28,10 +28,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
-    from nova0.cli.servers import details, servers
+    from nova0.cli.servers import details, mount_warnings, servers
 
     cloud = Cloud.of(args)
     shown = details.collect(cloud, servers.find(cloud, args.server)["id"], with_secrets=args.secrets)
+    mount_warnings.warn(cloud, shown["id"], shown["name"])
     return Result(shown, Fields(_lines(shown)))
 
 

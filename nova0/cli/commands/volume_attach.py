@@ -33,6 +33,7 @@ def run(args: argparse.Namespace) -> Result:
     from nova0.cli.operations import following
     from nova0.cli.servers import host_dependencies, servers
     from nova0.cli.volumes import volumes
+    from nova0.objects import mount_path
     from nova0.objects.capabilities import CONTAINER, vm_mode
     from nova0.objects.server_properties import for_mount
 
@@ -45,12 +46,16 @@ def run(args: argparse.Namespace) -> Result:
         if not is_container:
             raise Failure("--path applies only to containers: a virtual machine mounts its volumes itself", code=2)
         wanted["tag"] = volume["id"]
-        cloud.post("compute", f"/servers/{server['id']}/metadata", {"metadata": for_mount(volume["id"], args.path)})
+        try:
+            properties = for_mount(volume["id"], args.path)
+        except ValueError as error:
+            raise Failure(f"--path {args.path}: {error}", code=2) from None
+        cloud.post("compute", f"/servers/{server['id']}/metadata", {"metadata": properties})
     made = following.follow(cloud, args, server, call, {"volumeAttachment": wanted}, last_step="finish")
     device = made["volumeAttachment"]["device"]
     outcome = f"has {volumes.name_of(volume)} attached as {device}"
     if is_container:
-        path = args.path.removesuffix(":nocopy") if args.path else device.replace("/dev/", "/mnt/")
+        path = mount_path.parse(args.path).path if args.path else device.replace("/dev/", "/mnt/")
         outcome = f"has {volumes.name_of(volume)} mounted on {path}"
     host_dependencies.warn(cloud, server["id"])
     return following.result(cloud, args, server, outcome, volume_id=volume["id"], device=device)

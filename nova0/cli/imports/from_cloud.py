@@ -18,6 +18,7 @@ from nova0.cli.imports.source_cloud import SourceCloud
 from nova0.cli.servers import launching, servers, sizes
 from nova0.cli.volumes import volumes
 from nova0.disk_image.layout import GIB
+from nova0.objects import mount_path
 from nova0.objects.server_properties import MOUNT, MOUNT_PATH, START_DELAY, START_ORDER
 
 MIN_COMPUTE, MAX_COMPUTE = (2, 47), (2, 79)  # 2.47 (Pike) shows a server's size even if its flavor was deleted.
@@ -138,6 +139,7 @@ class SourceServer:
         metadata |= {
             MOUNT + one["tag"]: one[MOUNT_PATH] for one, _ in self._attached if one.get("tag") and MOUNT_PATH in one
         }
+        metadata |= {name: mount_path.literal(path) for name, path in metadata.items() if name.startswith(MOUNT)}
         if server.get("server_groups"):
             self._omitted.append("the membership in a server group")
         if server.get("OS-EXT-SRV-ATTR:user_data"):  # Only an administrator sees it.

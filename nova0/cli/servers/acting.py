@@ -15,7 +15,7 @@ from nova0.cli import terminal
 from nova0.cli.cloud.cloud import Cloud, NotFound
 from nova0.cli.failure import Failure, NoCloud
 from nova0.cli.output import Passing, Result
-from nova0.cli.servers import servers
+from nova0.cli.servers import mount_warnings, servers
 
 WITHIN_S = 300.0  # a guest that is asked to shut down has 60 s of these
 # Scripts compare the field `said` of --json output, so its wording is fixed. People see the text on the right instead.
@@ -190,6 +190,8 @@ def _until(cloud: Cloud, status: str, said: str) -> Callable[[Server], str]:
             return ""
         why = servers.failed_action(cloud, server["id"])
         if now["status"] == status and not why:
+            if status == "ACTIVE":
+                mount_warnings.warn(cloud, server["id"], server["name"])
             return said
         raise Failure(
             f"the server is {now['status']}: {servers.reason(cloud, now) or why or 'another request changed its state'}"

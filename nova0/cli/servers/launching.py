@@ -166,7 +166,7 @@ def _refuse(args: argparse.Namespace, options: Sequence[str], what: str) -> None
 
 
 def _add_volume(cloud: Cloud, body: dict[str, Any], text: str, *, takes_path: bool) -> None:
-    """Add VOLUME[:PATH[:nocopy]] to the request for a server."""
+    """Add VOLUME[:PATH[:OPTIONS]] to the request for a server."""
     name, has_path, path = text.partition(":/")
     id = nouns.VOLUME.find(cloud, name)["id"]
     mapping = {"source_type": "volume", "destination_type": "volume", "boot_index": -1, "uuid": id}
@@ -174,7 +174,10 @@ def _add_volume(cloud: Cloud, body: dict[str, Any], text: str, *, takes_path: bo
         if not takes_path:
             raise Failure(f"--volume {text}: a virtual machine mounts its volumes itself, so omit the path", code=2)
         mapping["tag"] = id
-        body.setdefault("metadata", {}).update(for_mount(id, f"/{path}"))
+        try:
+            body.setdefault("metadata", {}).update(for_mount(id, f"/{path}"))
+        except ValueError as error:
+            raise Failure(f"--volume {text}: {error}", code=2) from None
     body.setdefault("block_device_mapping_v2", []).append(mapping)
 
 

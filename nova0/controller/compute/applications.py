@@ -8,7 +8,7 @@ from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.errors import BadRequest, Conflict, Unimplemented
 from nova0.controller.servers import instances
 from nova0.controller.volume import attachments
-from nova0.objects import oci
+from nova0.objects import mount_path, oci
 from nova0.oci_registry import PullFailed, Reference
 
 
@@ -33,9 +33,13 @@ def reference_of(row: InstanceRow, given: str = "") -> Reference:
 
 
 def unmounted_volumes(row: InstanceRow) -> list[str]:
-    """Return the VOLUME paths of the server's image that have neither a volume nor a share."""
+    """Return the paths that are meant to keep their data but have neither a volume nor a share.
+
+    These are the VOLUME paths of the server's image, and those that an earlier release has stored with their options.
+    """
     mounts = [one.path or f"/mnt/{one.device}" for one in attachments.of_server(row.uuid) if one.status != "detaching"]
-    return oci.unmounted_volumes(row.spec.image_properties, [*mounts, *(one.path for one in row.spec.shares)])
+    mounts += [one.path for one in row.spec.shares]
+    return oci.unmounted_volumes(row.spec.image_properties, mounts, filter(None, map(mount_path.intended, mounts)))
 
 
 def pulled_images(project_id: str, source: str) -> list[ImageRow]:

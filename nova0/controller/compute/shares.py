@@ -14,6 +14,7 @@ from nova0.controller.db.changes.publication import Publication
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.errors import BadRequest, Conflict
 from nova0.controller.scheduler.values.hints import as_list
+from nova0.objects import mount_path
 from nova0.objects.capabilities import CONTAINER, vm_mode
 from nova0.objects.instance import GuestSpec
 from nova0.objects.server_spec import ServerSpec
@@ -51,7 +52,7 @@ def check_read_only(kind: str, read_only: bool) -> None:
 
 
 def attached(spec: GuestSpec, project_id: str, name: str, path: str = "", read_only: bool = False) -> tuple[Share, ...]:
-    """Return a server's shares with one more, which is given by name or ID. Raise ApiError."""
+    """Return a server's shares with one more, which is given by name or ID, on PATH[:OPTIONS]. Raise ApiError."""
     row = next(iter(ShareRow.where("project_id = ? AND (id = ? OR name = ?)", project_id, name, name)), None)
     if row is None and name == NESTING:
         raise BadRequest(
@@ -59,6 +60,13 @@ def attached(spec: GuestSpec, project_id: str, name: str, path: str = "", read_o
         )
     if row is None:
         raise BadRequest(f"share: the project has no share {name:.80}. See `nova0 share list`.")
+    try:
+        wanted = mount_path.parse(path)
+    except ValueError as error:
+        raise BadRequest(f"path: {error}.") from None
+    if wanted.no_copy:
+        raise BadRequest("path: the mount option nocopy is only for volumes. A share never gets the image's files.")
+    path, read_only = wanted.path, read_only or wanted.read_only
     check_read_only(row.kind, read_only)
     is_container = vm_mode(spec.image_properties) == CONTAINER
     if row.kind == DEVICE and not is_container:
@@ -95,8 +103,9 @@ def attached(spec: GuestSpec, project_id: str, name: str, path: str = "", read_o
 def with_hinted(spec: ServerSpec, project_id: str, count: int) -> ServerSpec:
     """Attach the shares that the scheduler hint of `count` new servers names. Raise ApiError."""
     for text in map(str, as_list(spec.hints.get(HINT))):
-        name, _, path = text.removesuffix(":ro").partition(":")
-        spec = replace(spec, shares=attached(spec, project_id, name, path, text.endswith(":ro")))
+        mount, options = mount_path.split(text)
+        name, _, path = mount.partition(":")
+        spec = replace(spec, shares=attached(spec, project_id, name, ":".join([path, *options])))
     if count > 1 and any(one.kind == USB for one in spec.shares):
         raise BadRequest("share: only one server can have a USB device.")
     return spec

@@ -28,7 +28,7 @@ from nova0.controller.servers import block_devices, instances, server_actions
 from nova0.controller.volume import attachments, work
 from nova0.controller.volume.servers import snapshot_images
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow, VolumeSnapshotRow
-from nova0.objects import oci, server_properties
+from nova0.objects import mount_path, oci, server_properties
 from nova0.objects.server_spec import ServerSpec
 
 POLL_INTERVAL_S = 0.25
@@ -158,7 +158,7 @@ class CopyServer(Workflow[CopyState]):
             multiattach=True,
             zone=spec.zone,
             metadata={
-                server_properties.MOUNT + str(one.tag): one.path
+                server_properties.MOUNT + str(one.tag): mount_path.literal(one.path)
                 for one in attachments.of_server(source.uuid)
                 if one.path
             },

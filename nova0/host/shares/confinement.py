@@ -26,14 +26,14 @@ _DISABLED_CALLS = (425, 437, 452)
 _ALLOW, _NOTIFY, _ERRNO, _MASKED_EQUAL, _FILE_TYPE = 0x7FFF0000, 0x7FC00000, 0x50000, 7, 0o170000
 
 
-def confine(directory: str, read_only: bool) -> None:
+def confine(directory: str, read_only: bool, *, recursive: bool = True) -> None:
     """Mount the directory on SOURCE, and restrict this process, which must be in a private namespace. Raise OSError."""
     opened = os.open(directory, os.O_PATH | os.O_DIRECTORY)
     if os.readlink(f"/proc/self/fd/{opened}") != directory:  # A guest with a parent directory can create a link.
         raise OSError(errno.ELOOP, "its path now contains a symbolic link")
     attributes = mounts.NO_SETUID | mounts.NO_DEVICES | mounts.NO_SYMLINKS | (mounts.READ_ONLY if read_only else 0)
     os.mkdir(SOURCE)
-    mounts.attach(mounts.clone(opened, attributes), SOURCE)
+    mounts.attach(mounts.clone(opened, attributes, recursive=recursive), SOURCE)
     os.close(opened)
     seccomp = ctypes.CDLL("libseccomp.so.2")
     if not read_only:

@@ -398,6 +398,10 @@ class Driver(ABC):
         `intact`. Returns what could not be given back, in words for people."""
         return []
 
+    def share_warnings(self, uuid: str) -> list[str]:
+        """Return a sentence for each shared directory that does not behave in a container as it does on the host."""
+        return []
+
     def troubles(self) -> list[Trouble]:
         """What is wrong with the hypervisor itself."""
         return []

@@ -6,6 +6,7 @@ from typing import Any
 
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.compute.service import mount_warnings
 from nova0.controller.compute.service import shares as service
 from nova0.controller.compute.shares import ShareRow
 from nova0.controller.db.compute_tables import InstanceRow
@@ -67,6 +68,11 @@ def attach(request: Request, server_id: str) -> None:
 )
 def detach(request: Request, server_id: str, share_id: str) -> None:
     service.detach(request, server_id, share_id, restart=request.query.get("restart") == "true")
+
+
+@route("GET", "/servers/<server_id>/mount-warnings", needs="reader", returns={"mount_warnings": list})
+def warnings(request: Request, server_id: str) -> dict[str, Any]:
+    return {"mount_warnings": mount_warnings.of_server(request, server_id)}
 
 
 def _view(request: Request, row: ShareRow, servers: list[InstanceRow]) -> dict[str, Any]:

@@ -10,7 +10,7 @@ from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import Forbidden, NotFound
 from nova0.controller.volume import attachments, qos
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
-from nova0.objects import fields, server_properties
+from nova0.objects import fields, mount_path, server_properties
 from nova0.objects.volume import AttachedVolume
 
 SERVICE_VERSION = 3  # of hosts that take volumes
@@ -80,7 +80,8 @@ def record_paths(uuid: str) -> bool:
 
 
 def _path(row: VolumeAttachmentRow, metadata: dict[str, str]) -> str:
-    return (metadata.get(server_properties.MOUNT + row.tag) if row.tag else None) or str(row.path)
+    wanted = metadata.get(server_properties.MOUNT + row.tag, "") if row.tag else ""
+    return mount_path.without_final_slash(wanted) or str(row.path)
 
 
 def free_device(uuid: str) -> str:

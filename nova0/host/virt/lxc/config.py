@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 from oslo_config import cfg
@@ -11,6 +12,7 @@ from nova0.host.virt.lxc.helper import LXC_PATH
 from nova0.objects.instance import Instance
 from nova0.objects.share import NESTING
 from nova0.system import atomic_file
+from nova0.system.container_ids import COMMON_ID
 from nova0.system.container_ids import IDS as IDS
 
 declare(
@@ -98,6 +100,11 @@ def text(instance: Instance, first_id: int, cgroups: Path = CGROUPS) -> str:
         *_limits(instance, cgroups),
     ]
     return "".join(f"lxc.{name} = {value}\n" for name, value in settings) + confinement()
+
+
+def with_common_ids(configuration: str) -> str:
+    """Return the configuration of a container that has a directory through bindfs."""
+    return re.sub(r"(?m)^(lxc\.idmap = [ug] 0) \d+", rf"\1 {COMMON_ID}", configuration)
 
 
 def _limits(instance: Instance, cgroups: Path) -> list[tuple[str, object]]:

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 from nova0.host.virt.lxc import disks as files
 from nova0.host.virt.lxc import helper
+from nova0.host.virt.lxc.setup import Setup
 from nova0.host.virt.supervised import machine
 from nova0.host.virt.supervised.driver import Guest, SupervisedDriver
 from nova0.objects.errors import DriverError
 from nova0.system import programs
+from nova0.system.container_ids import COMMON_ID
+
+COMMON_CONFIG = "config-common"  # A container that has a directory through bindfs runs with this configuration.
 
 
 class ContainerControl(SupervisedDriver):
@@ -21,11 +25,15 @@ class ContainerControl(SupervisedDriver):
             "--name",
             guest.uuid,
             "--rcfile",
-            f"{guest.directory}/config",
+            f"{guest.directory}/{COMMON_CONFIG if Setup.of(guest).bindfs else 'config'}",
         ]
 
     def _lxc(self, command: str, guest: Guest, *options: str) -> str:
         return machine.run(*self.lxc_command(command, guest), *options)
+
+    def running_id_of(self, guest: Guest) -> int:
+        """Return the host's ID of the root user of a running container. Its disk has the IDs of `first_id_of`."""
+        return COMMON_ID if Setup.of(guest).bindfs else self.first_id_of(guest)
 
     def init_pid(self, guest: Guest) -> str:
         """Return the host's process ID of the container's first process. Raise DriverError."""

@@ -11,7 +11,7 @@ import shutil
 import socket
 import tempfile
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, suppress
 from functools import partial
 from itertools import count
@@ -25,16 +25,16 @@ from nova0.disk_image import layout
 from nova0.drivers.findings import Look
 from nova0.host.shares import devices, sources, usb
 from nova0.host.virt.driver import GuestDisks, disk_name
-from nova0.host.virt.lxc import application, config, counters, disk_copies, helper, images, out_of_memory
+from nova0.host.virt.lxc import application, config, counters, directories, disk_copies, helper, images, out_of_memory
 from nova0.host.virt.lxc import disks as files
-from nova0.host.virt.lxc.control import ContainerControl
+from nova0.host.virt.lxc.control import COMMON_CONFIG, ContainerControl
 from nova0.host.virt.lxc.sessions import ContainerConsoles
 from nova0.host.virt.lxc.setup import Setup
 from nova0.host.virt.lxc.snapshots import ContainerSnapshots
 from nova0.host.virt.lxc.volumes import ContainerVolumes, flush, mount_of
 from nova0.host.virt.supervised import machine, monitor
 from nova0.host.virt.supervised.driver import Guest
-from nova0.objects import oci
+from nova0.objects import mount_path, oci
 from nova0.objects.backup import Bitmaps
 from nova0.objects.capabilities import CONTAINER, MOUNT, VETH, Capabilities, Operation
 from nova0.objects.diagnostics import GuestCounters
@@ -43,9 +43,8 @@ from nova0.objects.host import HostState, Trouble
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
 from nova0.objects.network.topology import Port
-from nova0.objects.share import DIRECTORY, USB
+from nova0.objects.share import USB
 from nova0.system import atomic_file, programs
-from nova0.system.packages import install_hint
 from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
@@ -160,8 +159,6 @@ class LxcDriver(ContainerControl):
                 setup.volumes[one.attachment_id] = replace(
                     setup.volumes[one.attachment_id], path=earlier[one.attachment_id].path
                 )
-        if any(one.kind == DIRECTORY for one in setup.shares) and shutil.which("bindfs") is None:
-            raise DriverError(f"host directories in containers need bindfs: {install_hint('bindfs')}")
         nests = config.nests(instance)  # Docker cannot store its own overlays on an overlay.
         if not disk.exists():
             archive, is_received = self.source_of_root(instance, disks)
@@ -172,8 +169,7 @@ class LxcDriver(ContainerControl):
                 notes = files.unpack(archive, disk, size_gb, owner)
             if is_received:
                 offload(archive.unlink)
-            with suppress(OSError), open(guest.directory / monitor.LOG, "a") as log:
-                log.writelines(f"nova0: warning: in the image, {note}\r\n" for note in notes)
+            _log_warnings(guest, (f"in the image, {note}" for note in notes))
         elif nests and files.image_of(disk):
             files.repack(disk, disk, size_gb, owner)
             files.release_images(guest.directory)
@@ -200,6 +196,7 @@ class LxcDriver(ContainerControl):
         with self.step(f"starting guest {uuid}"):
             setup, started = Setup.of(guest), guest.directory / helper.STARTED
             sources.check(setup.shares, self.host, self.state_dir)
+            setup.bindfs = directories.choose(directories.shared_by(setup), self._running_setups())
             devices.update(uuid, sources.device_numbers(setup.shares))
             if setup.is_application:
                 text = application.resolve_user(
@@ -215,13 +212,28 @@ class LxcDriver(ContainerControl):
         except DriverError:
             if not (setup.is_application and started.exists()):  # An application may finish at once.
                 raise
+        mounts = [(f"share {one.name}", one.path) for one in setup.shares]
+        mounts += [("a volume", one.path) for one in setup.volumes.values()]
+        _log_warnings(guest, [*mount_path.warnings(mounts), *directories.warnings(setup)])
+
+    def _running_setups(self) -> Iterator[Setup]:
+        return (Setup.of(one) for one in list(self._guests.values()) if one.monitor)
+
+    def share_warnings(self, uuid: str) -> list[str]:
+        setup = Setup.of(guest := self.guest(uuid))
+        if not guest.monitor:  # Only a start searches the files.
+            setup.bindfs = directories.choose(directories.shared_by(setup), self._running_setups(), scans=False)
+        return directories.warnings(setup)
 
     def _write_scripts(self, guest: Guest, setup: Setup) -> None:
         """Write the commands that start.sh runs. A restored snapshot may have changed the layout of the disk."""
         disk = guest.directory / setup.disk
-        mount = files.mount_command(disk, self.first_id_of(guest), "write") if setup.disk else ""
+        mode = "common" if setup.bindfs else "write"
+        mount = files.mount_command(disk, self.first_id_of(guest), mode) if setup.disk else ""
         stop = f"exec {shlex.join(programs.python_module(out_of_memory.__name__))}\n"
-        for name, text in (("overlay", mount), ("stop-hook", stop)):
+        launcher = directories.launcher(setup, has_overlay=bool(mount))
+        common = config.with_common_ids((guest.directory / "config").read_text()) if setup.bindfs else ""
+        for name, text in {"overlay": mount, "stop-hook": stop, "launcher": launcher, COMMON_CONFIG: common}.items():
             if not (path := guest.directory / name).exists() or path.read_text() != text:
                 atomic_file.write(path, text, sync=False)
 
@@ -310,7 +322,7 @@ class LxcDriver(ContainerControl):
         return []
 
     def _owns(self, guest: Guest, node: str) -> bool:
-        return 0 <= os.stat(node).st_uid - self.first_id_of(guest) < config.IDS
+        return 0 <= os.stat(node).st_uid - self.running_id_of(guest) < config.IDS
 
     def tend(self) -> None:
         self._images.clean()
@@ -406,6 +418,11 @@ class LxcDriver(ContainerControl):
         for node in _usb_nodes(guest):
             if self._owns(guest, node):
                 os.chown(node, 0, -1)
+
+
+def _log_warnings(guest: Guest, warnings: Iterable[str]) -> None:
+    with suppress(OSError), open(guest.directory / monitor.LOG, "a") as log:
+        log.writelines(f"nova0: warning: {one}\r\n" for one in warnings)
 
 
 def _set_freezer(file: Path, state: str) -> None:

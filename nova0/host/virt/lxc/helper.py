@@ -13,15 +13,14 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from nova0.host.shares import confinement, devices, usb
+from nova0.host.shares import devices, usb
 from nova0.host.virt.lxc import addressing, volume_mount
-from nova0.host.virt.lxc.namespaces import Container, in_child, run
+from nova0.host.virt.lxc.namespaces import LXC_PATH as LXC_PATH
+from nova0.host.virt.lxc.namespaces import SETUP as SETUP
+from nova0.host.virt.lxc.namespaces import Container, in_child, running_id
 from nova0.system import mounts
 
-SETUP, STARTED = "setup.json", "started"  # These files are in the container's directory.
-# A container's root user must be able to enter LXC's directory, so it cannot be the state directory. It has contents
-# only inside the private mount namespace of each container.
-LXC_PATH = "/run/nova0-lxc"
+STARTED = "started"  # This file is in the container's directory.
 Setup = dict[str, Any]
 
 
@@ -31,7 +30,7 @@ def main(directory: str, action: str, pid: str = "", subject: str = "") -> None:
     os.environ["PATH"] = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
     with open(SETUP) as file:
         setup = json.load(file)
-    container = Container(int(pid or os.environ["LXC_PID"]), setup["first_id"])
+    container = Container(int(pid or os.environ["LXC_PID"]), running_id(setup))
     actions = {
         "start": lambda: _start(container, setup),
         "network": lambda: addressing.configure(container, setup, subject),
@@ -54,10 +53,8 @@ def _start(container: Container, setup: Setup) -> None:
         in_child(partial(_prepare_application, container, setup))
         _privately("the network cannot be configured", partial(addressing.configure, container, setup))
     work = [(one["path"], partial(_mount_volume, container, setup, id)) for id, one in setup["volumes"].items()]
-    for share in setup["shares"]:
-        if share["kind"] == "directory":
-            mount = partial(_mount_directory, container, share, setup["first_id"])
-            work.append((share["path"], partial(_privately, f"share {share['name']} cannot be mounted", mount)))
+    directories = [one for one in setup["shares"] if one["kind"] == "directory"]
+    work += [(one["path"], partial(_mount_directory, container, one)) for one in directories]
     for _, step in sorted(work, key=lambda one: one[0]):  # A mount comes before those below it.
         step()
     _plug_devices(container, setup)
@@ -100,19 +97,16 @@ def _mount_volume(container: Container, setup: Setup, id: str) -> None:
     )
 
 
-def _mount_directory(container: Container, share: Setup, first_id: int) -> None:
-    """Serve a directory through bindfs, which shifts its IDs, and which exits when the container does."""
-    confinement.confine(share["source"], share["read_only"])
-    os.mkdir(shifted := f"{mounts.SCRATCH}/shifted")
-    run(
-        *("setpriv", "--bounding-set=-all,+chown,+dac_override,+fowner,+sys_admin,+setuid", "bindfs", "--xattr-none"),
-        *(f"--uid-offset={first_id}", f"--gid-offset={first_id}", "-o", "ro" if share["read_only"] else "rw"),
-        *("-o", "nodev,nosuid", confinement.SOURCE, shifted),
-    )
+def _mount_directory(container: Container, share: Setup) -> None:
+    from nova0.host.virt.lxc import directory_mounts
+
+    if not os.path.exists(prepared := f"{directory_mounts.PREPARED}/{share['id']}"):
+        # An earlier release has started the container, so it reboots without a guard.
+        directory_mounts.prepare(share, container.first_id, None)
     try:
-        container.mount(shifted, share["path"])
-    finally:
-        mounts.unmount(shifted, lazy=True)
+        container.mount(prepared, share["path"])
+    except OSError as error:
+        raise OSError(f"share {share['name']} cannot be mounted: {error}") from None
 
 
 def _plug_devices(container: Container, setup: Setup) -> None:
@@ -122,7 +116,7 @@ def _plug_devices(container: Container, setup: Setup) -> None:
             container.mount(next((one for one in nodes if one.startswith("/dev/tty")), nodes[0]), share["path"])
             for node in nodes:
                 container.mount(node, node)
-                os.chown(node, setup["first_id"] + setup["uid"], -1)
+                os.chown(node, container.first_id + setup["uid"], -1)
 
 
 def _mount_device_nodes(container: Container, setup: Setup) -> None:

@@ -10,6 +10,17 @@ from contextlib import suppress
 from typing import Any
 
 from nova0.system import mounts
+from nova0.system.container_ids import COMMON_ID
+
+SETUP = "setup.json"  # This file is in the container's directory.
+# A container's root user must be able to enter LXC's directory, so it cannot be the state directory. It has contents
+# only inside the private mount namespace of each container.
+LXC_PATH = "/run/nova0-lxc"
+
+
+def running_id(setup: dict[str, Any]) -> int:
+    """Return the host's ID of the root user of a running container. Its disk always has the IDs from `first_id`."""
+    return COMMON_ID if setup.get("bindfs") else int(setup["first_id"])
 
 
 def in_child(work: Callable[[], None]) -> None:

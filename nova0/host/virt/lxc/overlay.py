@@ -10,7 +10,7 @@ import sys
 
 from nova0.host.virt.lxc.namespaces import run
 from nova0.system import mounts
-from nova0.system.container_ids import IDS
+from nova0.system.container_ids import COMMON_ID, IDS
 
 IMAGE_OWNER = 0x7FA0_0000  # The files of all shared images have the IDs from here, which follow those of the last slot.
 DEVICE_SUFFIX = ".device"  # The file with this suffix beside the mount point has the number of the disk's loop device.
@@ -19,22 +19,30 @@ _OPTIONS = "nodev,index=off,redirect_dir=on,metacopy=on,xino=on"
 
 
 def main(disk: str, image: str, first_id: str, mode: str, target: str) -> None:
-    """Mount the merged files on `target`. The mode is `read`, `write`, or the bytes that a new disk must reserve."""
+    """Mount the merged files on `target`. The mode is `read`, `write`, or the bytes that a new disk must reserve.
+
+    With the mode `common`, the container writes too, but runs with COMMON_ID in place of the IDs on its disk.
+    """
     try:
-        _mount(disk, image, int(first_id), mode, target)
+        if mode == "common":
+            _mount(disk, image, int(first_id), COMMON_ID, "write", target)
+        else:
+            _mount(disk, image, int(first_id), int(first_id), mode, target)
     except OSError as error:
         sys.exit(str(error))
 
 
-def _mount(disk: str, image: str, first_id: int, mode: str, target: str) -> None:
+def _mount(disk: str, image: str, first_id: int, shown_id: int, mode: str, target: str) -> None:
     own, unmapped, lower = (f"{target}.{name}" for name in ("disk", "unmapped", "image"))
     for path in (own, unmapped, lower):
         os.mkdir(path, 0o700)
     run("mount", "-t", "ext4", "-o", "loop,nodev,discard,noinit_itable", disk, own)
     run("mount", "-t", "ext4", "-o", "loop,nodev,ro", image, unmapped)  # All containers get the same loop device.
     root = os.open(f"{unmapped}/root", os.O_PATH)
-    mounts.attach(mounts.clone(root, user_namespace=_id_mapping(first_id)), lower)
+    mounts.attach(mounts.clone(root, user_namespace=mounts.id_mapping(f"{IMAGE_OWNER} {shown_id} {IDS}")), lower)
     os.close(root)
+    if shown_id != first_id:  # The kernel works in the upper layer as the host's root.
+        mounts.remap(own, f"0 0 1\n{first_id} {shown_id} {IDS}")
     if mode.isdecimal():
         _initialize(own, os.stat(lower), int(mode))
     layers = f"lowerdir={lower},upperdir={own}/changes,workdir={own}/work"
@@ -55,25 +63,3 @@ def _initialize(own: str, root: os.stat_result, reserved_bytes: int) -> None:
     os.chmod(changes, root.st_mode)
     with open(f"{own}/reserved", "wb") as file:
         os.posix_fallocate(file.fileno(), 0, reserved_bytes)  # This writes no data, so it uses no space on the host.
-
-
-def _id_mapping(first_id: int) -> int:
-    """Return the descriptor of a user namespace that maps the IDs of a shared image to those of a container."""
-    (is_ready, ready), (is_done, done) = os.pipe(), os.pipe()
-    if not (pid := os.fork()):
-        try:
-            os.close(done)
-            mounts.unshare(mounts.NEW_USERS)
-            os.close(ready)
-            os.read(is_done, 1)
-        finally:
-            os._exit(0)
-    os.close(ready)
-    os.read(is_ready, 1)
-    for name in ("uid_map", "gid_map"):
-        with open(f"/proc/{pid}/{name}", "w") as file:
-            file.write(f"{IMAGE_OWNER} {first_id} {IDS}")
-    namespace = os.open(f"/proc/{pid}/ns/user", os.O_RDONLY)
-    os.close(done)
-    os.waitpid(pid, 0)
-    return namespace

@@ -24,6 +24,7 @@ from gevent.pool import Group
 
 from nova0.exec_protocol import Channel, Login, Start, frame, frames
 from nova0.host.virt.consoles import ConsoleSocket, GuestConsoles, ended
+from nova0.host.virt.lxc import directories
 from nova0.host.virt.lxc.control import ContainerControl
 from nova0.host.virt.lxc.setup import Setup
 from nova0.host.virt.supervised import machine
@@ -57,9 +58,8 @@ class ContainerConsoles(GuestConsoles):
         if not guest.monitor or guest.is_paused:
             raise NotRunning(f"{host}: server {uuid} is not running: start it first")
         near, far = socket.socketpair()
-        session = _Session(
-            near, is_framed=kind is ConsoleKind.EXEC, owner=self._driver.first_id_of(guest) + Setup.of(guest).uid
-        )
+        owner = self._driver.running_id_of(guest) + Setup.of(guest).uid
+        session = _Session(near, is_framed=kind is ConsoleKind.EXEC, owner=owner)
         gevent.spawn(session.run, partial(self._command, guest), partial(self._has_file, guest))
         return SocketEnd(far, host, DriverError) if kind is ConsoleKind.EXEC else ConsoleSocket(far, ended(host, uuid))
 
@@ -74,6 +74,7 @@ class ContainerConsoles(GuestConsoles):
         return [
             "setsid",
             *["--ctty"] * start.terminal,
+            *directories.guard_command(setup),
             *self._driver.lxc_command("attach", guest),
             *options,
             "--",

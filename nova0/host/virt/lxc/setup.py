@@ -29,11 +29,22 @@ class Addressing(msgspec.Struct):
     dhcp: bool = False
 
 
+class FileSystem(msgspec.Struct):
+    """Describes the part of a shared directory that is on one mount of the host."""
+
+    path: str
+    mount_point: str
+    reason: str  # It needs bindfs for this reason, if any.
+    file: str  # The reason concerns this file, relative to `path`.
+
+
 class Setup(msgspec.Struct, kw_only=True):
     first_id: int = 0
     disk: str = ""
     volumes: dict[str, VolumeMount] = {}  # The keys are attachment IDs.
     shares: list[Share] = []
+    # The last start has served these parts of each share through bindfs. None means that an earlier release started it.
+    bindfs: dict[str, list[FileSystem]] | None = None
     # The remaining fields are set only for an OCI image.
     user: str = ""
     uid: int = 0

@@ -38,8 +38,11 @@ status=0
 for program in /usr/sbin/newuidmap /usr/sbin/newgidmap /sbin/newuidmap /sbin/newgidmap; do
     if [ -x $program ]; then mount --bind /dev/null $program; fi
 done
-setpriv --pdeathsig KILL env PATH=/usr/sbin:/sbin "$(command -v lxc-start)" \
-    --foreground --lxcpath "$lxcpath" --name "$name" --rcfile "$PWD/config" \
+launcher= config=config
+if [ -s launcher ]; then launcher="sh launcher"; fi # It mounts the shared directories.
+if [ -s config-common ]; then config=config-common; fi # It has other IDs, for a directory that bindfs serves.
+setpriv --pdeathsig KILL $launcher env PATH=/usr/sbin:/sbin "$(command -v lxc-start)" \
+    --foreground --lxcpath "$lxcpath" --name "$name" --rcfile "$PWD/$config" \
     ${network:--s lxc.net.0.type=empty} "$@" || status=$?
 # LXC does not report this cause. find is used because it does not follow the guest's symbolic links.
 if [ $status != 0 ] && [ -z "$policy$(find "$lxcpath/rootfs" -maxdepth 3 -path '*bin/init')" ]; then

@@ -35,10 +35,10 @@ export function sizeFields(initial, minimum = {}) {
   return Object.entries(labels).map(([name, label]) => ({ name, label, type: "number", min: minimum[name] ?? 1, max: 2 ** 31 - 1, initial: initial[name] }));
 }
 
-/** Returns the server properties for the mount point PATH[:nocopy] of the attachment that has a tag. */
+/** Returns the server properties for the mount point PATH[:OPTIONS] of the attachment that has a tag. The API refuses the options that are left in the path. */
 export function mountProperties(tag, text) {
-  const path = text.replace(/:nocopy$/, "");
-  return { [MOUNT + tag]: path, ...(path !== text && { [NO_COPY + tag]: "true" }) };
+  const [, path = text, options = ""] = /^(.*?):((?:rw|z|Z|nocopy|cached|delegated|consistent|r?private)(?:[:,](?!$)|$))+$/.exec(text) ?? [];
+  return { [MOUNT + tag]: path, ...(options && text.slice(path.length).includes("nocopy") && { [NO_COPY + tag]: "true" }) };
 }
 
 /** Returns a flavor of this size, which the cloud creates if necessary. */

@@ -72,6 +72,12 @@ function HostDependencies({ id }) {
   });
 }
 
+/** Shows which volumes and shares of a container do not work as its user would expect. */
+function MountWarnings({ id }) {
+  const { data = [] } = useData([{ kind: "servers", id }, "volumes"], () => nova0.list(`/servers/${id}/mount-warnings`, "mount_warnings"));
+  return data.map((one) => html`<p class="note">${one[0].toUpperCase()}${one.slice(1)}.</p>`);
+}
+
 function tabsOf(server) {
   const { id } = server;
   const has = (feature) => may("member") && supports(server, feature);
@@ -113,6 +119,7 @@ export function Server({ id, words: [tab = "", ...words] }) {
       ${cell?.state === "down" && html`<p class="problem">${t("Cell {name} is unreachable, so the state of this server is unknown.", cell)}</p>`}
       ${cell && html`<p class="note">${t("Manage the interfaces and volumes of this server with an OpenStack client, in the region {name}.", cell)}</p>`}
       ${!cell && html`<${HostDependencies} id=${id} />`}
+      ${!cell && html`<${MountWarnings} id=${id} />`}
       ${isOci(server) && !cell && html`<${FailedUpdate} server=${server} />`}
       <${Operations} of=${running.filter((one) => one.subject === server.name)} />
       <${Tabs} label=${t("Server details")} tabs=${tabs.map(([word, [label]]) => [`#/servers/${id}/${word}`, label, word === current])} />
