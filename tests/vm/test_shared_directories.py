@@ -222,6 +222,24 @@ def test_containers_share_locks_and_pages_on_a_file_system_without_id_mapping(la
     wait_until(lambda: processes(lab, "bindfs") == daemons, "bindfs exits with its last container")
 
 
+def test_dockers_options_never_become_a_part_of_a_path(lab):
+    lab.share("media")
+    lab.do("volume", "create", "html", 1)
+    assert "only for shares" in lab.refusal("lab1", "launch", "app", "app", "--volume", "html:/html:ro")
+    assert "do not propagate" in lab.refusal("lab1", "launch", "app", "app", "--share", "media:/media:rslave")
+    lab.launch("app", "app", "--share", "media:/media/:z,ro", "--volume", "html:/www/:z,nocopy")
+    mounts = dict(line.split() for line in lab.shell("app", "cut -d, -f1 /proc/mounts | cut -d' ' -f2,4").splitlines())
+    assert (mounts["/media"], mounts["/www"], lab.shell("app", "ls /www/index.html || true")) == ("ro", "rw", "")
+
+    lab.do("stop", "app")
+    lab.do("volume", "detach", "html")
+    lab.do("volume", "attach", "html", "app", "--path", "/srv:z/")  # This stores what release 0.4.0 stored for /srv:z.
+    assert "is mounted on /srv:z, so the files in /srv are on the root disk" in lab.warnings("start", "app")
+    assert "/srv" in lab.refusal("lab1", "update", "app", "app") and "/srv:z" in lab.do("log", "app")
+    lab.do("copy", "app", "twin")
+    assert " /srv:z " in lab.shell("twin", "cat /proc/mounts")
+
+
 @pytest.mark.full
 def test_a_virtual_machine_sees_the_hosts_data_but_not_its_locks(lab):
     directory = lab.share("machine")

@@ -7,6 +7,8 @@ import os
 import resource
 import signal
 import struct
+import sys
+import sysconfig
 from contextlib import suppress
 
 from nova0.disk_image.unpacking.messages import Job
@@ -15,10 +17,11 @@ MAX_MEMORY_BYTES = 1536 << 20
 MAX_TASKS = 512
 UNUSED_ID = 65533  # Unlike "nobody", this user runs no services that the worker could signal.
 _PROGRAM_PATHS = ("/usr", "/bin", "/lib", "/lib64", "/etc/ld.so.cache", "/dev/urandom")
+_INSTALLATION = {"platbase": sys.base_exec_prefix}  # A virtual environment has no library of its own.
 
 # These numbers are from landlock(7), prctl(2) and unshare(2). They are the same on x86-64 and arm64.
 _CREATE_RULESET, _ADD_RULE, _RESTRICT_SELF = 444, 445, 446
-_EXECUTE, _WRITE, _READ, _TRUNCATE = 1, 2, 4, 1 << 14
+_EXECUTE, _WRITE, _READ, _LIST, _TRUNCATE = 1, 2, 4, 8, 1 << 14
 _SET_PDEATHSIG, _SET_NO_NEW_PRIVS = 1, 38
 _CLONE_NEWNET = 0x40000000
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -52,7 +55,7 @@ def die_with_parent() -> None:
 
 
 def _restrict_files(job: Job) -> bool:
-    """Allow only the system's programs and the job's files. Return False if the kernel lacks Landlock."""
+    """Allow only the system's programs, Python's library and the job's files. Return False without Landlock."""
     version = _libc.syscall(_CREATE_RULESET, None, 0, 1)
     if version < 1:
         return False
@@ -62,6 +65,9 @@ def _restrict_files(job: Job) -> bool:
     ruleset = _syscall(_CREATE_RULESET, handled, len(handled), 0)
     rules = {os.open(path, os.O_PATH): _READ | _EXECUTE for path in _PROGRAM_PATHS if os.path.exists(path)}
     rules |= {job.source: _READ} | dict.fromkeys(job.scratch, _READ | _WRITE | _TRUNCATE)
+    for name in ("stdlib", "platstdlib"):  # Python imports some modules on first use, wherever it is installed.
+        with suppress(OSError):
+            rules[os.open(sysconfig.get_path(name, vars=_INSTALLATION), os.O_PATH)] = _READ | _LIST
     if job.directory:
         rules[os.open(job.directory, os.O_PATH)] = _READ
     for descriptor, access in rules.items():

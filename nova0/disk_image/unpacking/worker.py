@@ -200,8 +200,8 @@ def _choose(layer: Layer, listing: archives.Listing) -> str:
 
 
 def _answer(job: Job) -> Answer:
-    for name in ("cp437", "cp1252", "utf-16", "utf-16-le", "utf-16-be", "utf-32"):
-        codecs.lookup(name)  # The confined process may be unable to import modules.
+    for name in ("ascii", "cp437", "cp1252", "latin-1", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"):
+        codecs.lookup(name)  # After a change of its user, the process may be unable to read Python's library.
     try:
         unpacker = Unpacker(Workspace(job, confinement.enter(job)))
         disks = unpacker.unpack(Layer(job.source, job.name))

@@ -8,6 +8,8 @@ listed gets no answer.
 from __future__ import annotations
 
 import contextlib
+import os
+import pwd
 import re
 import shutil
 import signal
@@ -172,7 +174,9 @@ class Dhcp:
         program = shutil.which("dnsmasq", path=PATH)
         if program is None:
             raise NetworkError(f"{self.host}: dnsmasq was not found: install {local_name('dnsmasq-base')}")
-        done = programs.run([*entering(inside), program, f"--conf-file={self._config}"])
+        # dnsmasq would give its log file, which is /dev/null, to the user that it runs as.
+        without_chown = ("setpriv", "--bounding-set=-chown", "--inh-caps=-chown", "--")
+        done = programs.run([*entering(inside), *without_chown, program, f"--conf-file={self._config}"])
         if done.returncode:
             words = " ".join(done.stderr.split())[-300:]
             raise NetworkError(f"{self.host}: starting the DHCP server of {self.directory.name}: {words}")
@@ -183,6 +187,14 @@ class Dhcp:
             if place.exists() and not place.stat().st_mode & 0o001:
                 return "root"
         return "nobody"
+
+
+def reclaim_null_device() -> None:
+    """Give /dev/null back to root if the dnsmasq of release 0.4.0 or earlier has given it to nobody."""
+    with contextlib.suppress(OSError, KeyError):  # In a user namespace, the host's root also appears as nobody.
+        if os.stat(os.devnull).st_uid == pwd.getpwnam("nobody").pw_uid:
+            os.chown(os.devnull, 0, -1)
+            os.chmod(os.devnull, 0o666)  # noqa: S103 - Every user needs this device.
 
 
 def _served(view: NetworkView) -> list[tuple[str, Port]]:

@@ -20,7 +20,7 @@ from nova0.host.network import forwarding, host_dns, links, requirements, shapin
 from nova0.host.network.announcements import ReusedAddresses
 from nova0.host.network.bridge import same_network
 from nova0.host.network.builder import Builder
-from nova0.host.network.dnsmasq import Dhcp
+from nova0.host.network.dnsmasq import Dhcp, reclaim_null_device
 from nova0.host.network.firewall import conntrack, endpoints, nft, packets, probe
 from nova0.host.network.firewall.monitor import FirewallMonitor
 from nova0.host.network.host_networks import HostNetworks
@@ -70,6 +70,7 @@ class LinuxNetworkDriver(Builder):
 
     def open(self) -> None:
         requirements.check(self.host)
+        reclaim_null_device()
         if self.underlay is None:
             self._sweep_underlay()
         else:

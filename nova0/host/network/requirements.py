@@ -20,6 +20,7 @@ PROGRAMS = (
     ("conntrack", "conntrack"),
     ("dnsmasq", "dnsmasq-base"),
     ("nsenter", "util-linux"),
+    ("setpriv", "util-linux"),
 )
 ENVIRONMENT = {**os.environ, "PATH": PATH, "LC_ALL": "C"}
 BRIDGE_NETFILTER = Path("/proc/sys/net/bridge/bridge-nf-call-iptables")
