@@ -245,11 +245,13 @@ def test_a_private_oci_image_is_launched_with_settings_a_share_and_volumes(regis
     expect(tab.main).not_to_contain_text("SSH")
     expect(tab.row("pages")).to_contain_text("Read-only directory/www")
     expect(tab.card("Volumes")).to_contain_text("/data")
-    tab.do("Add a volume", {"name": "cache", "size": "1", "path": "/var/cache:nocopy"})
-    expect(tab.row("cache")).to_contain_text(re.compile("/var/cache(?!:)"))
+    tab.do("Add a volume", {"name": "cache", "size": "1", "path": "/var/cache/:nocopy,z"})
+    expect(tab.row("cache")).to_contain_text(re.compile("/var/cache(?![:/])"))
     metadata = cloud.server(tab.page.url.split("/")[-2])["metadata"]
     [tag] = [key.removeprefix("nova0:nocopy:") for key in metadata if key.startswith("nova0:nocopy:")]
-    assert (metadata[f"nova0:nocopy:{tag}"], metadata[f"nova0:mount:{tag}"]) == ("true", "/var/cache")
+    assert (metadata[f"nova0:nocopy:{tag}"], metadata[f"nova0:mount:{tag}"]) == ("true", "/var/cache/")
+    tab.do("Add a volume", {"name": "old", "size": "1", "path": "/old:z/"})  # Release 0.4.0 stored this for /old:z.
+    expect(tab.main).to_contain_text("is mounted on /old:z, so the files in /old are on the root disk")
     tab.click("Attach a share")
     tab.dialog.locator("[name=name]").select_option(label="stick (USB device)")
     expect(tab.dialog.locator("[name=read_only]")).to_have_count(0)

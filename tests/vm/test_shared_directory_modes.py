@@ -1,5 +1,6 @@
 """The confinement of a file server allows the setgid bit on the directories of its share, and nowhere else."""
 
+import json
 import os
 import stat
 import subprocess
@@ -8,7 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from nova0.host.shares import confinement
+from nova0.host.shares import confinement, guard
+from nova0.host.virt.lxc import directory_mounts
+from nova0.system import programs
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.root
@@ -76,6 +79,18 @@ def test_nothing_else_gets_a_special_mode(shared, script):
     assert status and "Operation not permitted" in errors
     assert {one.name: mode(one) for one in shared.iterdir()} == {"file": 0o600, "directory": 0o700}
     assert mode(outside) == 0o700
+
+
+def test_a_host_with_a_supervisor_of_its_own_serves_shares_through_bindfs(shared):
+    check = [*programs.python_module(directory_mounts.__name__), "check", "10", shared]
+    for outer, reason in (([], ""), (programs.python_module(guard.__name__), directory_mounts.UNGUARDED)):
+        assert [one["reason"] for one in json.loads(subprocess.check_output([*outer, *check]))] == [reason]
+
+
+def test_a_search_that_takes_too_long_is_no_proof(shared):
+    (shared / "file").touch()
+    check = [*programs.python_module(directory_mounts.__name__), "check", "1e-9", shared]
+    assert [one["reason"] for one in json.loads(subprocess.check_output(check))] == [directory_mounts.UNCHECKED]
 
 
 def test_a_read_only_share_keeps_its_modes(shared):

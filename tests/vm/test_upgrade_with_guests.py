@@ -19,7 +19,7 @@ from nova0.host.virt.libvirt.own_daemon import OwnDaemon
 from nova0.system.daemons import Process
 from tests import alert_receivers, oci
 from tests.upgrade.released_cloud import documented_commands, is_running
-from tests.upgrade.releases import PREVIEW, RELEASES, V0_3_0, Environment, Release
+from tests.upgrade.releases import PREVIEW, RELEASES, V0_3_0, V0_4_0, Environment, Release
 from tests.vm.hosts import Switch
 from tests.vm.mixed_lab import MixedLab
 from tests.waiting import wait_until
@@ -160,6 +160,34 @@ def test_containers_keep_running_through_an_upgrade(capability_cache, tiny_image
             assert lab.shell("box", "cat /file") == "disk"
             lab.do("update", "app", "--watch", 1)
             assert lab.shell("app", "cat /data/file") == "volume"
+
+
+def test_the_shares_of_0_4_0_keep_their_owners_and_get_the_hosts_locks_at_their_next_start(
+    capability_cache, tiny_image, root_filesystems, tmp_path
+):
+    (shared := tmp_path / "shared").mkdir()
+    with released_lab(V0_4_0, capability_cache, tiny_image, tmp_path) as lab:
+        lab.options |= {"NOVA0_COMPUTE_DRIVER": "lxc", "NOVA0_SHAREABLE_DIRECTORIES": str(shared)}
+        lab.start()
+        lab.do("image", "add", root_filesystems["exe"], "--name", "system")
+        lab.do("share", "create", "data", shared, "--host", "lab1")
+        lab.launch("system", "box", "--share", "data:/data:rw")
+        lab.shell("box", "cd /data:rw; touch root user; chown 33:44 user")
+        lab.environments["lab1"].install(None)
+        for words in documented_commands("controller", tmp_path):
+            lab.nova0("lab1", *words)
+
+        def state():
+            script = "cd /data:rw; ! chmod u+s root && stat -c %u:%g root user && grep -c ' /data:rw fuse' /proc/mounts"
+            return lab.shell("box", script, check=False).split()
+
+        wait_until(lambda: state() == ["0:0", "33:44", "1"], interval_s=0.5)
+        assert "until this container is stopped and started" in lab._run("lab1", ("show", "box"), 60, "").stderr
+        lab.shell("box", "touch /dev/before; reboot", check=False)
+        wait_until(lambda: lab.shell("box", "[ -e /dev/before ] || echo new", check=False) == "new", interval_s=0.5)
+        assert state() == ["0:0", "33:44", "1"]
+        lab.do("restart", "box")
+        assert state() == ["0:0", "33:44", "0"] and "is mounted on /data:rw" in lab.do("log", "box")
 
 
 def upgrade_with_guests(lab: ReleasedLab, release: Release, backup_dir: Path, webhook: alert_receivers.Webhook) -> None:

@@ -65,6 +65,18 @@ def enable() -> None:
         os.close(listener)
 
 
+def is_possible() -> bool:
+    """Return False if nova0 runs in a container whose manager has a supervisor, because a process can have only one."""
+    if not (pid := os.fork()):
+        try:
+            system_calls.load()
+        except OSError as error:
+            os._exit(error.errno == errno.EBUSY)
+        finally:
+            os._exit(0)
+    return not os.waitpid(pid, 0)[1]
+
+
 def _supervise(listener: int, names: dict[tuple[int, int], str]) -> None:
     poll, running = select.poll(), 0
     poll.register(listener, select.POLLIN)

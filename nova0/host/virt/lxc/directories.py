@@ -13,7 +13,7 @@ from oslo_config import cfg
 from nova0.config import CONF, declare
 from nova0.host.shares import guard
 from nova0.host.virt.lxc import directory_mounts
-from nova0.host.virt.lxc.directory_mounts import OVERLAY, PRIVILEGED, UNCHECKED, UNMAPPABLE
+from nova0.host.virt.lxc.directory_mounts import OVERLAY, PRIVILEGED, UNCHECKED, UNGUARDED, UNMAPPABLE
 from nova0.host.virt.lxc.setup import FileSystem, Setup
 from nova0.host.virt.supervised import machine
 from nova0.objects.errors import DriverError
@@ -41,6 +41,7 @@ _EXPLANATIONS = {
     "bits on the host, stop the share's containers, and start them again",
     UNCHECKED: "the host could not search all of {path} for setuid files in time. An administrator can disable "
     "scan_shared_directories",
+    UNGUARDED: "the host is itself a container whose manager intercepts system calls",
     OVERLAPS: "another container has the same files through bindfs. Stop all of them, and start them again",
 }
 

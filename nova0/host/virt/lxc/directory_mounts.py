@@ -28,7 +28,8 @@ from nova0.system.container_ids import IDS
 
 PREPARED, _SERVED = f"{LXC_PATH}/shares", f"{LXC_PATH}/bindfs"
 OVERLAY = "overlay"  # With this layout, the root file system has the IDs of the running container already.
-UNMAPPABLE, PRIVILEGED, UNCHECKED = "unmappable", "privileged", "unchecked"  # These are reasons for bindfs.
+# These are the reasons for bindfs.
+UNMAPPABLE, PRIVILEGED, UNCHECKED, UNGUARDED = "unmappable", "privileged", "unchecked", "unguarded"
 
 
 def main(action: str, subject: str, *arguments: str) -> None:
@@ -44,7 +45,8 @@ def main(action: str, subject: str, *arguments: str) -> None:
             mounts.remap(f"{LXC_PATH}/rootfs", f"{setup['first_id']} {first_id} {IDS}")
         for share in setup["shares"]:
             if share["kind"] == "directory":
-                prepare(share, first_id, [one["path"] for one in bindfs.get(share["id"], ())])
+                served = [one["path"] for one in bindfs.get(share["id"], ())]
+                prepare(share, first_id, served if _has_guard(setup) else None)
         if needs_guard(setup):
             guard.enable()
     except OSError as error:
@@ -55,7 +57,12 @@ def main(action: str, subject: str, *arguments: str) -> None:
 def needs_guard(setup: dict[str, Any]) -> bool:
     """Return whether a container could write to a mapped mount. With the common IDs, it could use that of another."""
     writes = any(one["kind"] == "directory" and not one["read_only"] for one in setup["shares"])
-    return writes or running_id(setup) != setup["first_id"]
+    return _has_guard(setup) and (writes or running_id(setup) != setup["first_id"])
+
+
+def _has_guard(setup: dict[str, Any]) -> bool:
+    """Return False on a host that cannot run the guard, and whose containers therefore have no mapped mounts."""
+    return all(one["reason"] != UNGUARDED for served in (setup.get("bindfs") or {}).values() for one in served)
 
 
 def prepare(share: dict[str, Any], first_id: int, bindfs: list[str] | None) -> None:
@@ -87,10 +94,13 @@ def _mapped(source: int, attributes: int, users: int) -> int | None:
 def _check(directory: str, scan_s: float) -> Iterator[dict[str, str]]:
     """Yield the fields of `setup.FileSystem` for each file system of a share."""
     users, deadline = mounts.id_mapping(f"0 {IDS} {IDS}"), time.monotonic() + scan_s
+    is_guarded = guard.is_possible()
     for path in _file_systems(directory):
         reason = file = ""
         with _opened(path) as source:
-            if _mapped(source, 0, users) is None:
+            if not is_guarded:
+                reason = UNGUARDED
+            elif _mapped(source, 0, users) is None:
                 reason = UNMAPPABLE
             elif scan_s:
                 try:
