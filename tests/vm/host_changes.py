@@ -51,7 +51,7 @@ def main():
     def run(line):
         subprocess.run(line, shell=True, check=True, stdin=subprocess.DEVNULL)
 
-    run("ip link set lo up; mkdir -p /srv/media")
+    run("ip link set lo up && mount -t tmpfs shm /dev/shm && mkdir -p /srv/media")
     before, patterns = snapshot(), listed()
     run("NOVA0_COMPUTE_DRIVER=libvirt,lxc scripts/demo")
     run("nova0 share create media /srv/media && nova0 volume create data 1")

@@ -132,6 +132,8 @@ class LxcDriver(ContainerControl):
                     f"{self.host}: LXC rejects the confinement of containers ({error.message}): install an LXC that "
                     f"was built with seccomp{' and AppArmor' if config.has_apparmor() else ''}"
                 ) from None
+            finally:
+                shutil.rmtree(f"/run/lxc/lock{directory}", ignore_errors=True)  # LXC never removes its lock files.
 
     def open(self) -> list[str]:
         notes = super().open()

@@ -52,6 +52,13 @@ umount "$lxcpath/rootfs"
 for lock in volume-*.lock; do # Each is held until its volume has all data.
     if [ -e "$lock" ]; then flock "$lock" true; fi
 done
+# LXC cannot remove its own cgroups while the helpers of volumes are in them. Those need a moment to exit.
+while IFS=: read -r _ controllers path; do
+    top=/sys/fs/cgroup/${controllers#name=}
+    for cgroup in "$top$path/lxc.monitor.$name"* "$top/lxc.monitor.$name"* "${top}unified$path/lxc.monitor.$name"*; do
+        if [ -d "$cgroup" ]; then rmdir "$cgroup" || { sleep 0.1; rmdir "$cgroup"; } || true; fi 2>/dev/null
+    done
+done </proc/self/cgroup
 if [ -e reboot ]; then exit 75; fi
 if [ -z "$policy" ] || [ ! -e started ]; then exit $status; fi
 
