@@ -12,7 +12,7 @@ import sys
 import pytest
 
 from tests.unit.cli.test_fixture_clients import REAL, SDK_PYTHON
-from tests.upgrade.releases import V0_1_0, V0_2_0, V0_3_0
+from tests.upgrade.releases import V0_1_0, V0_2_0, V0_3_0, V0_4_0
 
 pytestmark = pytest.mark.once
 needs_sdk = pytest.mark.skipif(not SDK_PYTHON.exists(), reason="no openstack client")
@@ -71,7 +71,7 @@ def passed(directory, text, **variables):
 
 
 @pytest.mark.parametrize(
-    ("release", "compat"), [(V0_1_0, "0.1,0.2"), (V0_2_0, "0.2"), (V0_3_0, "")], ids=["0.1", "0.2", "0.3"]
+    ("release", "compat"), [(V0_1_0, "0.1,0.2"), (V0_2_0, "0.2"), (V0_3_0, ""), (V0_4_0, "")], ids=["0.1", "0.2", "0.3", "0.4"]
 )
 def test_a_releases_own_tests_of_the_fixtures_pass(release, compat, tmp_path):
     module = ast.parse((release.source() / "tests/unit/cli/test_ephemeral.py").read_text())
@@ -80,8 +80,9 @@ def test_a_releases_own_tests_of_the_fixtures_pass(release, compat, tmp_path):
 
 
 @needs_sdk
-def test_the_redirection_test_of_release_0_3_passes(tmp_path):
-    text = (V0_3_0.source() / "tests/unit/cli/test_fixture_clients.py").read_text()
+@pytest.mark.parametrize("release", [V0_3_0, V0_4_0], ids=["0.3", "0.4"])
+def test_a_releases_own_test_of_the_redirection_passes(release, tmp_path):
+    text = (release.source() / "tests/unit/cli/test_fixture_clients.py").read_text()
     text = text.replace('Path(__file__).parents[3] / ".venv-clients/bin"', repr(str(SDK_PYTHON.parent)))
     assert passed(tmp_path, text) == 1
 

@@ -15,7 +15,7 @@ from typing import Any
 FOLDER = Path(__file__).parent
 HOME = b"@HOME@"
 TOLD = "told.json"
-MOST_BYTES = 100_000
+MOST_BYTES = 500_000  # Each of its three backups has a compressed copy of the store.
 # logs; SQLite's index of its journal, which it makes anew; what ties a state folder to the machine it was made on
 LEFT_OUT = ("/log/", "-shm", "/mesh/machine", "/addons")
 
@@ -38,7 +38,9 @@ def pack(home: Path, told: dict[str, Any], into: Path) -> None:
                 entry.type = tarfile.DIRTYPE
                 archive.addfile(entry)
                 continue
-            body = path.read_bytes().replace(str(home).encode(), HOME)
+            body = path.read_bytes()
+            if not path.name.startswith("store.sqlite"):  # A path of another length would corrupt the database.
+                body = body.replace(str(home).encode(), HOME)
             entry.size = len(body)
             archive.addfile(entry, io.BytesIO(body))
 

@@ -22,7 +22,7 @@ from typing import Any
 
 from nova0.controller.db.base_table import declared
 from tests.aws.clouds import Account
-from tests.upgrade import fixture, optional_services
+from tests.upgrade import added_in_0_4, fixture, optional_services
 from tests.upgrade.cloud import MACHINES, Api, Cloud
 from tests.waiting import wait_until
 
@@ -41,10 +41,6 @@ BY_HAND = (
     "INSERT INTO cell (name, cloud_id, url, tls_name, certificates, uses_system_trust, sealed_secret, is_enabled, "
     "weight_offset, error, changed_at, reported_sites, created_at) "
     "VALUES ('away', 'away', 'https://127.0.0.1:9', 'away', '', 0, '', 0, 0, 'it is unreachable', 1.5, '[]', 1.5)",
-    "INSERT INTO alert_destination VALUES ('muted', 'muted', 'https', 'sealed with a lost key', 0, 4e9, 1.5)",
-    "INSERT INTO cloud_backup_plan VALUES ('paused', '/away', '00000000', 0, 'sealed', '', '{}', 1, 1.5, 0, 1.5)",
-    "INSERT INTO backup_job VALUES (1, 'done', 'paused', 'backup', 'request', NULL, 'done', '', 0, '{}', 1.5, 1.5, 0)",
-    "INSERT INTO restore_point VALUES ('old', 'paused', '000001', 1.5, 'gone', 'gone', '[]', 'not tested', '', NULL)",
     "INSERT INTO cell_copy (cell, kind, id, project_id, version) VALUES ('away', 'project', 'gone', 'gone', '')",
 )
 
@@ -89,6 +85,7 @@ def use(cloud: Cloud) -> dict[str, Any]:
     told["aws"] = aws(cloud, demo)
     told["optional"] = optional_services.store(cloud, told["aws"])
     told["api"] = cloud.told()
+    told["0.4"] = added_in_0_4.store(cloud)
 
     past = cloud.boot(demo, "past")
     demo("DELETE", f"/v2.1/servers/{past}")
@@ -97,7 +94,7 @@ def use(cloud: Cloud) -> dict[str, Any]:
     cloud.nova0("lab1", "manage", "db", "purge", "--days", "0", "--yes")
     for statement in BY_HAND:
         in_store(cloud, statement)
-    cloud.up()
+    cloud.up(NOVA0_SERVER_METRICS_INTERVAL="0")  # Further samples would change the recorded averages.
     going, deleted = cloud.boot(demo, "going"), cloud.boot(demo, "deleted")
     demo("DELETE", f"/v2.1/servers/{deleted}")
     cloud.gone(demo, deleted)

@@ -21,7 +21,7 @@ from tests.upgrade.released_cloud import (
     is_running,
     running,
 )
-from tests.upgrade.releases import PREVIEW, V0_1_0, V0_2_0, V0_3_0, Release
+from tests.upgrade.releases import PREVIEW, V0_1_0, V0_2_0, V0_3_0, V0_4_0, Release
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.once
@@ -29,7 +29,7 @@ UNKNOWN_TOPIC = re.compile(r"offers .?replica")  # The upgrade guide describes t
 
 
 @pytest.mark.covers("S080", "S092", "S212")
-@pytest.mark.parametrize("release", [V0_1_0, V0_2_0, V0_3_0], ids=lambda release: release.name)
+@pytest.mark.parametrize("release", [V0_1_0, V0_2_0, V0_3_0, V0_4_0], ids=lambda release: release.name)
 def test_an_old_host_works_with_the_new_controller_until_it_is_upgraded(release: Release, tmp_path: Path) -> None:
     with running(release, tmp_path) as cloud:
         admin = cloud.user("admin")

@@ -6,7 +6,7 @@ import pytest
 
 from nova0.cli.machine import state
 from tests.aws.clouds import Account
-from tests.upgrade import fixture, make, optional_services
+from tests.upgrade import added_in_0_4, fixture, make, optional_services
 from tests.upgrade.cloud import MACHINES, Api, Cloud, lost
 from tests.upgrade.releases import RELEASES
 
@@ -47,6 +47,8 @@ def test_a_cloud_of_an_earlier_commit_goes_on(archive, tmp_path):
             assert len(demo("GET", "/nova0/v1/certificates")["certificates"]) == 1
         if "optional" in told:
             optional_services.verify(cloud, keys, told["optional"])
+        if "0.4" in told:
+            added_in_0_4.verify(cloud, told["0.4"])
 
         servers = {one["name"]: one["id"] for one in demo("GET", "/v2.1/servers")["servers"]}
         for name in ("runs", "runs-too", "coming"):  # a host that had not taken up its guest would not know it

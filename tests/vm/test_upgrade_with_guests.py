@@ -19,12 +19,13 @@ from nova0.host.virt.libvirt.own_daemon import OwnDaemon
 from nova0.system.daemons import Process
 from tests import alert_receivers, oci
 from tests.upgrade.released_cloud import documented_commands, is_running
-from tests.upgrade.releases import PREVIEW, RELEASES, V0_3_0, Environment, Release
+from tests.upgrade.releases import PREVIEW, RELEASES, V0_3_0, V0_4_0, Environment, Release
 from tests.vm.hosts import Switch
 from tests.vm.mixed_lab import MixedLab
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.root, pytest.mark.long]
+WITH_SERVICES = (V0_3_0, V0_4_0)  # These releases have containers, load balancers and DNS zones.
 
 
 class ReleasedLab(MixedLab):
@@ -133,8 +134,9 @@ def test_guests_keep_running_through_an_upgrade(
 
 @oci.needs_tools
 @pytest.mark.timeout(1200)
-def test_containers_keep_running_through_an_upgrade(capability_cache, tiny_image, root_filesystems, tmp_path):
-    with released_lab(V0_3_0, capability_cache, tiny_image, tmp_path) as lab:
+@pytest.mark.parametrize("release", WITH_SERVICES, ids=lambda release: release.name)
+def test_containers_keep_running_through_an_upgrade(release, capability_cache, tiny_image, root_filesystems, tmp_path):
+    with released_lab(release, capability_cache, tiny_image, tmp_path) as lab:
         endpoint, image = f"{lab.first.address}:5443", oci.build(tmp_path)
         lab.options["NOVA0_COMPUTE_DRIVER"] = "lxc"
         lab.options["SSL_CERT_FILE"] = str(oci.certificate(tmp_path, lab.first.address))
@@ -173,7 +175,7 @@ def upgrade_with_guests(lab: ReleasedLab, release: Release, backup_dir: Path, we
     servers = lab.servers()
     assert {server["host"] for server in servers.values()} == {"lab1", "lab2"}
     boot_ids = {name: lab.boot_id(name) for name in servers}
-    if release is V0_3_0:
+    if release in WITH_SERVICES:
         lab.do("balancer", "create", "front", "--port", 22, "first")
         lab.do("dns", "create", "lab.example")
         lab.do("dns", "set", "old.lab.example", "A", "192.0.2.1")
@@ -199,7 +201,7 @@ def upgrade_with_guests(lab: ReleasedLab, release: Release, backup_dir: Path, we
     assert set(lab.versions().values()) == {nova0.__version__}
     assert lab.qemu_pids() == qemu_pids
     assert {server["status"] for server in lab.servers().values()} == {"ACTIVE"}
-    if release is V0_3_0:
+    if release in WITH_SERVICES:
         assert set(daemons.values()) == {"dnsmasq", "resolver", "haproxy", "knotd", "libvirtd"}
         assert lab.daemons() == daemons
         lab.do("dns", "set", "new.lab.example", "A", "192.0.2.2")
