@@ -19,8 +19,8 @@ def wants_release(release: str) -> bool:
     """Return whether NOVA0_COMPAT lists a release, such as "0.1". Raise ValueError for an unknown value."""
     value = os.environ.get(COMPAT_VARIABLE, "")
     listed = set(value.replace(",", " ").split())
-    if listed - {"0.1", "0.2"}:
-        raise ValueError(f"{COMPAT_VARIABLE}={value!r} is not supported: set it to 0.1, 0.2 or 0.1,0.2, or unset it")
+    if listed - {"0.1", "0.2", "0.3"}:
+        raise ValueError(f"{COMPAT_VARIABLE}={value!r} is not supported: set it to 0.1, 0.2, 0.3 or a list such as 0.1,0.2, or unset it")
     return release in listed
 
 

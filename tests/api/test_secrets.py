@@ -245,6 +245,7 @@ def test_project_cleanup_deletes_several_pages_and_respects_dates(cloud, clients
         container(user, a=path)
     old = SecretRow.id.in_([path.rpartition("/")[2] for path in paths[12:]])
     cloud.store.write(lambda: SecretRow.update(created_at=1e9, updated_at=1.2e9).where(old).execute())
+    assert after_cleanup(*(f"--skip-resource=key_manager.{kind}" for kind in ("secret", "container"))) == [35, 12]
     assert after_cleanup("--updated-before", "2005-01-01T00:00:00") == [35, 12]
     assert after_cleanup("--created-before", "2005-01-01T00:00:00") == [12, 12]
     assert after_cleanup() == [0, 0]

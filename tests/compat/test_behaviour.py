@@ -9,10 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from nova0.cli.cloud import dns_zones
 from nova0.cli.main import build_parser, discover, main
 from nova0.testing import EphemeralCloud
 from tests.machine import clean_environment
-from tests.upgrade.releases import RELEASES, V0_1_0, V0_2_0, V0_3_0, Environment
+from tests.upgrade.releases import RELEASES, V0_1_0, V0_2_0, V0_3_0, V0_4_0, Environment
 
 HERE = Path(__file__).parent
 
@@ -26,8 +27,8 @@ def observed(python, home, **variables):
 
 @pytest.mark.parametrize(
     ("release", "variables"),
-    [(V0_1_0, {"NOVA0_COMPAT": "0.1"}), (V0_1_0, {"NOVA0_COMPAT": "0.2, 0.1"}), (V0_2_0, {}), (V0_3_0, {})],
-    ids=["0.1", "0.1 and 0.2", "0.2", "0.3"],
+    [(V0_1_0, {"NOVA0_COMPAT": "0.1"}), (V0_1_0, {"NOVA0_COMPAT": "0.2, 0.1"}), (V0_2_0, {}), (V0_3_0, {}), (V0_4_0, {}),],
+    ids=["0.1", "0.1 and 0.2", "0.2", "0.3", "0.4"],
 )
 def test_commands_have_the_exit_codes_and_effects_of_a_release(release, variables, tmp_path):
     recorded = json.loads((HERE / f"behaviour-{release.name}.json").read_text())
@@ -36,9 +37,16 @@ def test_commands_have_the_exit_codes_and_effects_of_a_release(release, variable
 
 def test_an_unknown_compatibility_level_is_refused(monkeypatch, capsys):
     monkeypatch.setenv("NOVA0_COMPAT", "0.0")
-    assert main(["version"]) == 2 and "set it to 0.1, 0.2 or 0.1,0.2, or" in capsys.readouterr().err
+    assert main(["version"]) == 2 and "set it to 0.1, 0.2, 0.3 or a list" in capsys.readouterr().err
     with pytest.raises(ValueError, match="NOVA0_COMPAT"):
         EphemeralCloud()
+
+
+@pytest.mark.parametrize(("compat", "target"), [("", "nas.lab.example."), ("0.2", "nas.lab.example."), ("0.3", "nas.")])
+def test_a_dns_target_of_one_label_is_a_full_name_as_in_release_0_3_on_request(compat, target, monkeypatch):
+    monkeypatch.setenv("NOVA0_COMPAT", compat)
+    assert dns_zones.records("lab.example.", "CNAME", ["nas"]) == [target]
+    assert dns_zones.records("lab.example.", "MX", ["10 nas", "20 mail.org"]) == [f"10 {target}", "20 mail.org."]
 
 
 def test_an_old_abbreviation_selects_the_older_flag():

@@ -10,7 +10,7 @@ from typing import Any
 from nova0.cli import near
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
-from nova0.deprecation import warn_user
+from nova0.deprecation import wants_release, warn_user
 from nova0.system import dns_text
 
 Item = dict[str, Any]
@@ -73,7 +73,8 @@ def _with_full_target(zone: str, type: str, value: str) -> str:
         return value
     written = words[index][0]
     target = zone if written == "@" else written.removesuffix(".") + "."
-    if re.fullmatch(r"[^.:@]+", written) and type != "PTR" and dns_text.doubt(target):
+    is_one_label = re.fullmatch(r"[^.:@]+", written) and dns_text.doubt(target)
+    if is_one_label and type != "PTR" and not wants_release("0.3"):
         target += zone
         warn_user(f"The target {written} was read as {target}")
     elif doubt := dns_text.doubt(target):
