@@ -10,6 +10,7 @@ from nova0.objects.fields import Instant, Line, Name, PathPart, Uuid, Word
 from nova0.objects.schedule import TIME_PATTERN, Schedule
 
 MAX_KEPT = 1000
+KEEP_ALL_HOURS = 48
 Kept = Annotated[int, Meta(ge=0, le=MAX_KEPT)]
 JobKind = Literal["backup", "test", "restore"]
 TestResult = Literal["passed", "failed", "not tested"]
@@ -42,6 +43,9 @@ class Settings(Struct, frozen=True, kw_only=True):
     keep_weekly: Kept = 4
     keep_monthly: Kept = 6
     test_every_days: Kept = 7  # 0 turns the scheduled test off.
+    # These were in the repository before the plan, which never prunes them. Release 0.4.0 did not record them, so
+    # None stands for the backups that are older than the plan.
+    existing_backups: tuple[PathPart, ...] | None = None
 
     def schedule(self) -> Schedule:
         """Raise ValueError if this machine does not know the time zone."""
@@ -68,6 +72,8 @@ class Order(Struct, frozen=True, kw_only=True):
     settings: Settings
     known_backups: list[str]  # The database already has the restore points of these.
     trusts_clock: bool
+    plan_created_at: float = 0.0
+    scheduled_backups: list[str] = []  # The plan's last scheduled run has written these.
     restore: Restore | None = None
 
 

@@ -34,16 +34,25 @@ SOONER = alert_receivers.SOONER | {
     "nova0.cli.backups.s3_storage": "MAX_ATTEMPTS = 1",
 }
 
+ONLY_THE_NEWEST = ("--keep-daily", "0", "--keep-weekly", "0", "--keep-monthly", "0")
+
 
 @pytest.fixture
 def lab(tmp_path):
-    made = FakeMachine(tmp_path / "lab1", **alert_receivers.overriding(tmp_path, SOONER))
+    ageing = f"import os; KEEP_ALL_HOURS *= not os.path.exists('{tmp_path}/aged')"
+    overrides = alert_receivers.overriding(tmp_path, SOONER | {"nova0.cli.backups.retention": ageing})
+    made = FakeMachine(tmp_path / "lab1", **overrides)
     try:
         made.run("up", "--daemon", "--port", made.port)
         yield made
         assert not tracebacks([made])
     finally:
         made.kill()
+
+
+def treat_backups_as_old(machine):
+    """Make the plans of `lab` prune as they do when every backup is older than 48 hours."""
+    (machine.folder.parent / "aged").touch()
 
 
 def add(machine, destination, *options, **variables):
@@ -128,6 +137,54 @@ def test_one_command_protects_a_cloud_and_its_key_restores_it_on_an_empty_machin
     assert finished(admin, start(admin, plan))["errors"] == [] and issues(admin) == []
 
 
+def test_a_run_by_hand_keeps_the_recent_backups_and_the_last_scheduled_one(lab, tmp_path):
+    def run_on_schedule():
+        before = shown(admin, plan)["last_backup"]
+        sql(lab, "UPDATE cloud_backup_plan SET counted_from = counted_from - 86400")
+        wait_until(lambda: shown(admin, plan)["last_backup"] != before, timeout_s=120)
+        return shown(admin, plan)["last_backup"]["backup"]
+
+    def run_by_hand():
+        return finished(admin, start(admin, plan))["backup"]
+
+    admin, disk = lab.cloud(), tmp_path / "nas"
+    server, plan = boot(admin, "wiki"), add(lab, disk, "--test-every", "0")
+    repository, nightly, noon = Repository(disk), run_on_schedule(), run_by_hand()
+    lab.run("rm", server, OS_CLOUD="nova0-admin")
+    assert "pruned 0 backups" in lab.run("backup-plan", "run").stdout and repository.names()[1:] == [noon, nightly]
+    assert f"restored from backup {noon}" in lab.run("restore", str(disk), "--server", "wiki").stdout
+
+    lab.run("backup-plan", "set", plan["id"], *ONLY_THE_NEWEST)
+    treat_backups_as_old(lab)
+    assert [run_by_hand(), nightly] == repository.names()
+    assert [run_on_schedule()] == repository.names()
+
+
+def test_a_plan_prunes_the_backups_from_before_it_only_with_consent(lab, tmp_path):
+    def run():
+        return finished(admin, start(admin, plan))["backup"]
+
+    admin, disk, other = lab.cloud(), tmp_path / "nas", tmp_path / "usb"
+    treat_backups_as_old(lab)
+    old = lab.json("backup", "--all", str(disk))["name"]
+    done = lab.run("backup-plan", "add", "--all", "--to", str(disk), "--test-every", "0")
+    assert "already had 1 backup" in done.stdout and "--prune-existing" in done.stdout
+    [plan] = admin.get("nova0", "/cloud-backup-plans")["cloud_backup_plans"]
+    run()
+    lab.run("backup-plan", "set", plan["id"], "--to", str(disk), *ONLY_THE_NEWEST)
+    assert [run(), old] == Repository(disk).names()
+
+    shutil.copytree(disk, other)  # This becomes another repository, whose backups are newer than the plan.
+    marker = json.loads((other / "repository.json").read_text())
+    (other / "repository.json").write_text(json.dumps(marker | {"id": "0" * 8}))
+    assert "already had 2 backups" in lab.run("backup-plan", "set", plan["id"], "--to", str(other)).stdout
+    assert [run(), *Repository(disk).names()] == Repository(other).names()
+    assert lab.json("backup-plan", "set", plan["id"], "--prune-existing")["existing_backups"] == []
+    assert [run()] == Repository(other).names()
+    assert add(lab, disk, "--prune-existing")["existing_backups"] == []
+    assert "whole cloud" in lab.run("backup-plan", "add", "--tag", "a", "--prune-existing", code=2).stderr
+
+
 def test_a_shelved_server_is_not_unprotected_because_its_image_is_saved(lab, tmp_path):
     def status():
         return admin.get("compute", f"/servers/{server}")["server"]["status"]
@@ -159,7 +216,8 @@ def test_a_missed_run_starts_by_itself_and_each_failure_is_an_alert(lab, tmp_pat
 
     admin, disk = lab.cloud(), tmp_path / "nas"
     boot(admin, "web")
-    plan = add(lab, disk, "--keep-daily", "0", "--keep-weekly", "0", "--keep-monthly", "0")
+    plan = add(lab, disk, *ONLY_THE_NEWEST)
+    treat_backups_as_old(lab)
     with alert_receivers.webhook(tmp_path / "webhook") as webhook:
         lab.run("alert", "add", webhook.url)
         assert unprotected() == []
@@ -186,6 +244,12 @@ def test_a_missed_run_starts_by_itself_and_each_failure_is_an_alert(lab, tmp_pat
         miss_a_run()
         assert webhook.wait_for(4, 120)["status"] == "resolved" and first not in repository.names()
 
+
+def test_a_plan_prunes_nothing_while_the_clock_is_in_doubt(lab, tmp_path):
+    admin, plan = lab.cloud(), add(lab, tmp_path / "nas", "--test-every", "0")
+    repository = Repository(tmp_path / "nas")
+    treat_backups_as_old(lab)
+    finished(admin, start(admin, plan))
     sql(lab, "INSERT OR REPLACE INTO fact (name, value) VALUES ('ageing_clock', ?)", str(time.time() - 400 * 86400))
     assert "clock may be wrong" in finished(admin, start(admin, plan))["notes"][-1] and len(repository.names()) == 2
 
@@ -268,6 +332,7 @@ def test_a_bucket_is_encrypted_by_default_and_its_credentials_can_be_replaced(la
         plan = add(lab, "s3://backups/lab", "--test-every", "0", AWS_ENDPOINT_URL=gateway.url, **keys)
         assert plan["destination"] == place and plan["recovery_key"] and "controller's machine" in plan["warnings"][0]
         boot(admin, "web")
+        treat_backups_as_old(lab)
         for kind in ("backup", "backup", "test"):
             assert finished(admin, start(admin, plan, kind))["errors"] == []
         assert len(lab.json("backup", "list", place)["backups"]) == 1
@@ -307,6 +372,7 @@ def test_every_listed_backup_restores_after_kills_of_the_controller(lab, tmp_pat
     admin, rng = lab.cloud(), random.Random(kills)
     server = boot(admin, "web")
     plan = add(lab, tmp_path / "backups", "--encrypt", "--test-every", "0", "--keep", "2")
+    treat_backups_as_old(lab)
     repository, image = Repository(tmp_path / "backups", plan["recovery_key"]), None
     assert finished(admin, start(admin, plan))["errors"] == []
     for _ in range(kills):

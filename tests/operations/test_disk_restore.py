@@ -7,7 +7,7 @@ import pytest
 
 from nova0.cli.backups import restoring, saving
 from nova0.cli.backups.client import Capture
-from nova0.cli.backups.repository import Repository
+from nova0.cli.backups.repository import Repository, block_name
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
 from nova0.controller.hosts import retry
@@ -16,7 +16,7 @@ from nova0.controller.volume import attachments
 from nova0.controller.volume.tables import VolumeAttachmentRow
 from nova0.host.backup import captures, sources
 from nova0.mesh.errors import MeshError
-from nova0.objects.backup import Bitmaps
+from nova0.objects.backup import Bitmaps, Extent
 from nova0.objects.errors import CaptureInterrupted, NoSpace
 from tests.operations import checker
 from tests.operations.client import HOST
@@ -126,6 +126,31 @@ def test_a_volume_is_not_taken_from_another_server(world, repository):
     attach(world, other, volume)
     assert f"attached to server {other}" in restore(world, repository, server)[server]
     assert world.show(server)["status"] == "gone"
+
+
+@pytest.mark.parametrize("kind", ["server", "volume"])
+def test_a_backup_that_meets_a_damaged_block_reads_the_whole_disk_again(world, repository, monkeypatch, kind):
+    def ask(capture, method, *more, **arguments):
+        if method == f"begin_{kind}":
+            is_incremental.append(bool(arguments["bitmaps"].since))
+        return real_ask(capture, method, *more, **arguments)
+
+    def write(size, extents, base):
+        """Change a part of the damaged block, as an increment does. The simulated disks have no bitmaps."""
+        return real_write(size, [Extent(0, 1, b"x")], disk) if is_incremental[-1] else real_write(size, extents, base)
+
+    id = world.boot() if kind == "server" else world.new_volume()
+    manifest, disk = back_up(world, repository), repository.write(2, [Extent(0, 2, b"ab")])
+    if kind == "server":
+        manifest.servers[id].disks["vda"] = disk
+    else:
+        manifest.volumes[id].disk = disk
+    repository.add(manifest)
+    (repository.path / block_name(disk.blocks[0])).write_bytes(b"damaged")
+    is_incremental, real_ask, real_write = [], Capture.ask, repository.write
+    monkeypatch.setattr(Capture, "ask", ask)
+    monkeypatch.setattr(repository, "write", write)
+    assert back_up(world, repository).failed == {} and is_incremental == [True, False]
 
 
 def test_the_servers_of_a_dead_host_are_restored_once_it_is_fenced_and_its_copies_are_kept(world, repository):

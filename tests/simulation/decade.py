@@ -112,6 +112,7 @@ class HomeLab(Cloud):
         wanted = {name for name, moment in times.items() if moment.timestamp() > time.time()}  # A wrong clock made it.
         newest_first = sorted(times.keys() - wanted, key=times.get, reverse=True)
         assert time.time() - times[newest_first[0]].timestamp() < DAY_S
+        wanted |= {name for name in newest_first if (times[newest_first[0]] - times[name]).days < 2}
         for pattern, count in KEPT.items():
             periods = {}
             for name in newest_first:

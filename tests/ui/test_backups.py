@@ -17,6 +17,8 @@ def test_an_administrator_runs_the_plan_and_gets_a_server_back(cloud, visit, tmp
     tab.go("backups")
     tab.click("Back up now", plan := tab.card("The whole cloud"))
     expect(plan).to_contain_text("the controller, 1 server, 0 volumes")
+    expect(plan).to_contain_text("All backups of the last 48 hours, and the last scheduled one")
+    expect(plan).not_to_contain_text("Backups from before the plan")
     tab.click("Test now", plan)
     expect(plan).to_contain_text(re.compile("Not fully tested.*0 passed, 0 failed, 1 not tested", re.S))
     assert not Axe().run(tab.page).response["violations"]
@@ -34,3 +36,17 @@ def test_an_administrator_runs_the_plan_and_gets_a_server_back(cloud, visit, tmp
     tab.do("Restore", within=tab.card("Deleted servers"))
     wait_until(lambda: {one["name"] for one in cloud.ask("GET", "/v2.1/servers")["servers"]} == {"web", "web2"})
     expect(tab.card("Deleted servers")).to_have_count(0)
+
+
+def test_a_projects_plan_says_that_a_backup_replaces_the_oldest_before_it_runs(cloud, visit):
+    def runs():
+        return cloud.ask("GET", f"/nova0/v1/backup-plans/{plan['id']}")["backup_plan"]["last_runs"]
+
+    wanted = {"server_id": cloud.running("wiki"), "period": "weekly", "rotation": 1, "time": "03:00"}
+    plan, tab = cloud.ask("POST", "/nova0/v1/backup-plans", {"backup_plan": wanted})["backup_plan"], visit()
+    tab.go("backups")
+    tab.click("Back up now", tab.row("wiki"))
+    expect(tab.dialog).to_contain_text(re.compile("keeps 1 of the backups.*replaces the oldest"))
+    assert runs() == []
+    tab.answer()
+    wait_until(runs)

@@ -13,13 +13,18 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from nova0.cli.backups import maintenance
 from nova0.cli.backups.repository import Repository
+from nova0.cli.output import Progress
 from nova0.controller.db.backends import factory
 from nova0.controller.recovery import archive
 from nova0.mesh.calls.journal import Journal
 from nova0.mesh.errors import JoinRefused
 from nova0.mesh.trust.tokens import TokenStore
+from tests.machine import Machine
+from tests.unit.cli.test_backup_repository import KEY, add, block_of
 from tests.upgrade import fixture
+from tests.upgrade.releases import V0_4_0, Environment
 
 
 def test_join_tokens_of_1954956_keep_their_uses_and_expiry(tmp_path: Path) -> None:
@@ -88,3 +93,17 @@ def test_a_backup_repository_of_each_format_is_read(number, key):
     assert [extent.data for extent in repository.extents(server.disks["vda"])] == [f"{uuid} web".encode()]
     assert (server.firmware.tpm, server.saved.spec.devices.firmware) == (b"sealed key", "uefi")
     assert (volume.saved.label.name, volume.saved.label.id) == ("data", server.saved.instance.volumes[0].volume_id)
+
+
+@pytest.mark.once
+@pytest.mark.parametrize("key", ["", KEY], ids=["plain", "encrypted"])
+def test_release_0_4_0_reads_a_repository_that_this_version_has_written_and_repaired(key, tmp_path):
+    repository = Repository.create(tmp_path / "backups", "cluster", key)
+    (repository.path / block_of(repository, add(repository, b"data"))).write_bytes(b"damaged")
+    assert maintenance.verify(repository, Progress(quiet=True))
+    add(repository, b"data")
+    machine = Machine(tmp_path / "old")
+    machine.python = str(Environment(tmp_path / "env", V0_4_0).python)
+    machine.environment.pop("PYTHONPATH", None)
+    done = machine.run("backup", "verify", str(repository.path), *(("--key-file", "-") if key else ()), stdin=key)
+    assert "verified 2 backups: no damage" in done.stdout

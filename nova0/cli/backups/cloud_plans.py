@@ -7,14 +7,16 @@ import sys
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
 from nova0.cli.backups import commands, plan_options, plans, proximity
 from nova0.cli.backups.client import Client
 from nova0.cli.backups.destinations import Opener
 from nova0.cli.backups.plans import Plan
+from nova0.cli.backups.repository import Repository
 from nova0.cli.failure import Failure
 from nova0.cli.machine import settings
-from nova0.cli.output import Result, say
+from nova0.cli.output import Result, counted, say
 from nova0.objects.backup_plan import Settings
 
 
@@ -24,7 +26,8 @@ def add(args: argparse.Namespace) -> int:
     defaults = {"period": "weekly" if args.weekly else "daily", "time_zone": plan_options.local_zone()}
     wanted = _checked(defaults | plan_options.cloud_settings(args))
     with commands.controller(args) as client:
-        destination, key = _prepare(args, client, None)
+        destination, key, repository = _prepare(args, client, None)
+        wanted = replace(wanted, existing_backups=() if args.prune_existing else tuple(repository.names()))
         id = client.ask("backups.add", settings=wanted, **destination)
     _report(args, id, key)
     if not args.json:
@@ -34,11 +37,18 @@ def add(args: argparse.Namespace) -> int:
 
 def change(args: argparse.Namespace, plan: Plan) -> int:
     given = plan_options.cloud_settings(args) | ({"period": args.period} if args.period else {})
-    wanted = _checked({name: plan[name] for name in Settings.__struct_fields__} | given)
+    wanted = _checked({name: plan[name] for name in Settings.__struct_fields__ if name in plan} | given)
     if args.to is None and (args.encrypt is not None or args.key_file):
         raise Failure("--encrypt, --no-encrypt and --key-file need --to DESTINATION", code=2)
     with commands.controller(args) as client:
-        destination, key = _prepare(args, client, plan) if args.to else ({"access": None, "warning": ""}, "")
+        destination: dict[str, Any] = {"access": None, "warning": ""}
+        key = ""
+        if args.to:
+            destination, key, repository = _prepare(args, client, plan)
+            if repository.marker.id != plan.get("repository_id"):
+                wanted = replace(wanted, existing_backups=tuple(repository.names()))
+        if args.prune_existing:
+            wanted = replace(wanted, existing_backups=())
         client.ask("backups.change", id=plan["id"], settings=wanted, **destination)
     _report(args, plan["id"], key)
     return 0
@@ -61,8 +71,8 @@ def _checked(values: dict[str, Any]) -> Settings:
         raise Failure(f"the plan is invalid: {error}", code=2) from None
 
 
-def _prepare(args: argparse.Namespace, client: Client, plan: Plan | None) -> tuple[dict[str, Any], str]:
-    """Create or open the repository. Return the arguments that describe it to the controller, and a new key."""
+def _prepare(args: argparse.Namespace, client: Client, plan: Plan | None) -> tuple[dict[str, Any], str, Repository]:
+    """Create or open the repository. Also return the arguments that describe it to the controller, and a new key."""
     opener, state_path = Opener(args, args.to), settings.state_path(args)
     access_key = opener.login.access_key if opener.login else ""
     client.ask("backups.check", id=plan and plan["id"], destination=str(opener.destination), access_key=access_key)
@@ -71,7 +81,7 @@ def _prepare(args: argparse.Namespace, client: Client, plan: Plan | None) -> tup
     if opener.new_key:
         commands.show_recovery_key(opener.new_key, sys.stderr if args.json else sys.stdout)
     warning = proximity.warning(opener.destination, state_path)
-    return {"access": opener.access(repository), "warning": warning}, opener.new_key
+    return {"access": opener.access(repository), "warning": warning}, opener.new_key, repository
 
 
 def _report(args: argparse.Namespace, id: str, key: str) -> None:
@@ -83,7 +93,13 @@ def _report(args: argparse.Namespace, id: str, key: str) -> None:
         lines = [
             f"plan {id[:8]}: the whole cloud goes to {plan['destination']} {plans.when(plan)}, {how}",
             f"it keeps {plans.kept(plan)}, and omits {'; '.join(plan['omits'])}",
+            f"it also keeps {plans.also_kept(plan)}",
         ]
+        if existing := plan.get("existing_backups"):
+            lines.append(
+                f"the repository already had {counted(len(existing), 'backup')}: the plan prunes such backups only "
+                f"after `nova0 backup-plan set {id[:8]} --prune-existing`"
+            )
     Result((plan or {"id": id}) | {"recovery_key": key or None}, *lines).show(args.json)
     for warning in plan["warnings"] if plan else ():
         print(f"nova0: warning: {warning}", file=sys.stderr)

@@ -9,11 +9,13 @@ from typing import Any
 from uuid import UUID
 
 from nova0.cli.backups import retention
-from nova0.cli.backups.manifest import Manifest
-from nova0.cli.backups.repository import Damaged, Repository, block_name, in_parallel
+from nova0.cli.backups.manifest import Blob, Manifest
+from nova0.cli.backups.repository import Damaged, Repository, Unreadable, in_parallel
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
 from nova0.objects.backup_plan import Settings
+
+FEW_BLOCKS = 16  # Beyond this number, a majority of unreadable blocks means that the whole destination fails.
 
 
 def summary(repository: Repository, name: str) -> dict[str, Any]:
@@ -31,27 +33,37 @@ def summary(repository: Repository, name: str) -> dict[str, Any]:
 def verify(repository: Repository, progress: Progress) -> list[str]:
     """Read every block once, and return a line for each damaged part of a backup.
 
-    A corrupt block is renamed, so that the next backup reads that data from the disk again.
+    A corrupt or unreadable block is renamed, so that the next backup reads that data from the disk again. If the
+    destination fails as a whole, this raises OSError and renames nothing.
     """
 
-    def check(id: str) -> tuple[str, bool]:
-        for _ in range(2):  # The first error may come from the transfer.
-            with suppress(Damaged):
-                return id, bool(repository.read_block(id))
-        with suppress(OSError):  # The file is missing, or the medium is read-only.
-            repository.storage.set_aside(block_name(id))
-        return id, False
+    def check(id: str) -> tuple[str, type[Damaged] | None]:
+        try:
+            repository.read_block(id)
+        except Damaged as error:
+            return id, type(error)
+        return id, None
 
-    problems, is_intact = [], dict[str, bool]()
+    problems, faults = [], dict[str, type[Damaged] | None]()
+    suspects: list[tuple[str, Blob]] = []
     for name in repository.up_to(None):
         try:
             for what, blob in repository.manifest(name).blobs():
                 progress.stage(f"verify {name}", what)
-                is_intact.update(in_parallel(check, set(blob.blocks.values()).difference(is_intact)))
-                if damaged := sum(not is_intact[id] for id in blob.blocks.values()):
-                    problems.append(f"{name}: {what}: {damaged} of {len(blob.blocks)} blocks are missing or damaged")
+                faults.update(in_parallel(check, set(blob.blocks.values()).difference(faults)))
+                if any(faults[id] for id in blob.blocks.values()):
+                    suspects.append((f"{name}: {what}", blob))
         except Damaged as error:
             problems.append(str(error))
+    if (unreadable := list(faults.values()).count(Unreadable)) > max(FEW_BLOCKS, len(faults) // 2):
+        raise OSError(
+            f"{unreadable} of the {len(faults)} blocks in {repository.path} cannot be read, so none was marked as "
+            "damaged: check its disk and its connection, and verify it again"
+        )
+    damaged = {id for id, fault in faults.items() if fault and repository.set_aside_if_damaged(id)}
+    for title, blob in suspects:
+        if count := sum(id in damaged for id in blob.blocks.values()):
+            problems.append(f"{title}: {count} of {len(blob.blocks)} blocks are missing or damaged")
     return problems
 
 
@@ -65,13 +77,16 @@ def prune(repository: Repository, keep: int) -> tuple[list[str], int]:
         return _delete_others(repository, names, names[:keep])
 
 
-def rotate(repository: Repository, settings: Settings) -> tuple[list[str], list[str]]:
+def rotate(
+    repository: Repository, settings: Settings, plan_created_at: float = 0.0, scheduled: Collection[str] = ()
+) -> tuple[list[str], list[str]]:
     """Apply a plan's retention. Return the deleted backups, and those that stay because of their future date."""
     with repository.locked():
         names, now = repository.names(), time.time()
         manifests = ((name, repository.manifest(name)) for name in names)
         dated = [retention.Dated(name, one.made_at, _is_intact(repository, one)) for name, one in manifests]
-        return _delete_others(repository, names, retention.kept(dated, settings, now))[0], retention.future(dated, now)
+        kept = retention.kept(dated, settings, now, {*retention.existing(dated, settings, plan_created_at), *scheduled})
+        return _delete_others(repository, names, kept)[0], retention.future(dated, now)
 
 
 def remove(repository: Repository, name: str) -> int | None:
@@ -95,7 +110,7 @@ def _is_intact(repository: Repository, manifest: Manifest) -> bool:
 
 
 def _delete_others(repository: Repository, names: list[str], kept: Collection[str]) -> tuple[list[str], int]:
-    """Also keep a backup that has the last copy of a server or volume that a kept one failed to save."""
+    """Also keep a backup that has the last intact copy of a server or volume that a kept one failed to save."""
     used, failed, obsolete = set[str](), set[str](), []
     for name in names:
         manifest = repository.manifest(name)
@@ -104,7 +119,9 @@ def _delete_others(repository: Repository, names: list[str], kept: Collection[st
         if name not in kept and failed.isdisjoint(saved):
             obsolete.append(name)
             continue
-        failed = (failed - saved) | set(manifest.failed if name in kept else ())
+        if failed & saved and _is_intact(repository, manifest):
+            failed -= saved
+        failed |= set(manifest.failed if name in kept else ())
         used.update(id for _, blob in manifest.blobs() for id in blob.blocks.values())
     for name in obsolete:
         repository.storage.delete(repository.manifest_file(name))

@@ -17,6 +17,7 @@ _DEFAULT_KEPT = {"daily": 7, "weekly": 4, "monthly": 6}
 _CLOUD_SETTINGS = {"keep_daily": "--keep-daily", "keep_weekly": "--keep-weekly", "keep_monthly": "--keep-monthly"}
 _CLOUD_SETTINGS |= {"test_every_days": "--test-every"}
 _CLOUD_ONLY = _CLOUD_SETTINGS | {"to": "--to", "encrypt": "--encrypt or --no-encrypt", "key_file": "--key-file"}
+_CLOUD_ONLY |= {"prune_existing": "--prune-existing"}
 
 
 class Keep(argparse.Action):
@@ -41,6 +42,12 @@ def add(parser: argparse.ArgumentParser) -> None:
     for period, default in _DEFAULT_KEPT.items():
         about = f"{period} backups to keep (at first: {default})"
         group.add_argument(f"--keep-{period}", type=number.whole(0, MAX_KEPT), metavar="N", help=about)
+    group.add_argument(
+        "--prune-existing",
+        action="store_const",
+        const=True,
+        help="let the plan also prune the backups that were in the repository before it",
+    )
     group.add_argument(
         "--test-every",
         dest="test_every_days",

@@ -13,6 +13,7 @@ from nova0.cli.cloud import workflows
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure, NoCloud
 from nova0.cli.output import Progress
+from nova0.objects.backup_plan import KEEP_ALL_HOURS
 
 Plan = dict[str, Any]
 CLOUD_PLANS = "/cloud-backup-plans"
@@ -56,6 +57,12 @@ def when(plan: Plan) -> str:
 def kept(plan: Plan) -> str:
     periods = [f"{plan[f'keep_{one}']} {one}" for one in ("daily", "weekly", "monthly") if plan.get(f"keep_{one}")]
     return ", ".join([f"the newest {plan['rotation']}", *periods])
+
+
+def also_kept(plan: Plan) -> str:
+    """Describe the backups that a plan for the whole cloud keeps whatever its numbers are."""
+    existing = ", and those from before the plan" * (plan.get("existing_backups") != [])
+    return f"all backups of the last {KEEP_ALL_HOURS} hours, the last scheduled one{existing}"
 
 
 def outcome(job: Plan | None) -> str:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import hmac
+import os
 import secrets
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext, suppress
 from itertools import groupby
 from pathlib import Path
 from typing import Annotated, NamedTuple, TypeVar
@@ -18,7 +19,7 @@ from msgspec import Meta
 
 from nova0.cli.backups import formats, recovery_key
 from nova0.cli.backups.manifest import Blob, Manifest
-from nova0.cli.backups.storage import Storage
+from nova0.cli.backups.storage import READ_ERRORS, Storage
 from nova0.cli.failure import Failure
 from nova0.objects.backup import MANIFESTS, MARKER, Extent
 from nova0.replica.backup_directory import Directory
@@ -42,7 +43,11 @@ class Marker(msgspec.Struct, omit_defaults=True):
 
 
 class Damaged(Failure):
-    """A block or a manifest is missing or corrupt."""
+    """A block or a manifest is missing, corrupt or unreadable."""
+
+
+class Unreadable(Damaged):
+    """The destination works, but reports a read error for one file."""
 
 
 class _Part(NamedTuple):
@@ -56,7 +61,13 @@ class _Part(NamedTuple):
 
 def read_marker(storage: Storage) -> Marker | None:
     """Return None if there is no repository. Raise Failure or OSError."""
-    if (text := storage.read(MARKER, MAX_MARKER_BYTES)) is None:
+    try:
+        text = storage.read(MARKER, MAX_MARKER_BYTES)
+    except OSError as error:
+        if error.errno not in READ_ERRORS:
+            raise
+        raise OSError(f"{storage}/{MARKER} cannot be read ({os.strerror(error.errno)}): check its disk") from None
+    if text is None:
         return None
     try:
         marker = msgspec.json.decode(text, type=Marker)
@@ -145,7 +156,7 @@ class Repository:
         """Read a backup's manifest. Raise Damaged."""
         try:
             return msgspec.json.decode(self._read(self.manifest_file(name), MAX_MANIFEST_BYTES), type=Manifest)
-        except (ValueError, msgspec.DecodeError, RecursionError) as error:
+        except (ValueError, Unreadable, msgspec.DecodeError, RecursionError) as error:
             raise Damaged(
                 f"{self.path}/{self.manifest_file(name)} is damaged ({error}): use another backup, and remove this one "
                 f"with `nova0 backup rm {self.path} {name}`"
@@ -168,24 +179,44 @@ class Repository:
 
     def read_block(self, id: str) -> bytes:
         """Return a verified block. Raise Damaged."""
+        file, remedy = f"{self.path}/{block_name(id)}", f"run `nova0 backup --verify {self.path}`"
         try:
             data = self._read(block_name(id), BLOCK_BYTES)
+        except Unreadable as error:
+            raise Unreadable(f"{file} is damaged ({error}): {remedy}") from None
         except ValueError:
             data = b""
         if len(data) != BLOCK_BYTES or self._format.block_id(data) != id:
-            raise Damaged(
-                f"{self.path}/{block_name(id)} is missing or damaged: run `nova0 backup --verify {self.path}`"
-            )
+            raise Damaged(f"{file} is missing or damaged: {remedy}")
         return bytes(data)
 
+    def set_aside_if_damaged(self, id: str) -> bool:
+        """Read a block once more, because an error can pass. If it is damaged, rename it and return True."""
+        with suppress(Damaged):
+            self.read_block(id)
+            return False
+        with suppress(OSError):  # The file is missing, or the medium is read-only.
+            self.storage.set_aside(block_name(id))
+        return True
+
     def write(self, size: int, extents: Iterable[Extent], base: Blob | None = None) -> Blob:
-        """Store `base` with the extents, which must be in ascending order, written over it."""
+        """Store `base` with the extents, which must be in ascending order, written over it.
+
+        If a needed block of `base` is damaged, it is renamed and Damaged is raised.
+        """
         before = base.blocks if base else {}
+
+        def read(id: str) -> bytes:
+            try:
+                return self.read_block(id)
+            except Damaged:
+                self.set_aside_if_damaged(id)
+                raise
 
         def store(parts: list[_Part]) -> tuple[int, str | None, int]:
             number = parts[0].block
             is_replaced = sum(part.length for part in parts) == BLOCK_BYTES
-            data = bytearray(_ZEROS if is_replaced or number not in before else self.read_block(before[number]))
+            data = bytearray(_ZEROS if is_replaced or number not in before else read(before[number]))
             for _, start, length, piece in parts:
                 data[start : start + length] = piece or bytes(length)
             if data == _ZEROS:
@@ -233,9 +264,23 @@ class Repository:
         return encrypted
 
     def _read(self, name: str, max_bytes: int) -> bytes | bytearray:
-        if (packed := self.storage.read(name, 2 * max_bytes)) is None:
+        """Raise Unreadable or ValueError if the file is damaged, and OSError for any other failure."""
+        try:
+            packed = self.storage.read(name, 2 * max_bytes)
+        except OSError as error:
+            if error.errno not in READ_ERRORS:
+                raise
+            self._require_present()
+            raise Unreadable(f"it cannot be read: {os.strerror(error.errno)}") from None
+        if packed is None:
+            self._require_present()
             raise ValueError("it is missing")
         return self._format.unpack(name, packed, max_bytes)
+
+    def _require_present(self) -> None:
+        """Raise OSError if the whole destination is gone, which says nothing about the state of its files."""
+        if read_marker(self.storage) != self.marker:
+            raise OSError(f"the repository in {self.path} has disappeared: mount its disk again")
 
 
 def in_parallel(function: Callable[[T], R], values: Iterable[T]) -> Iterator[R]:

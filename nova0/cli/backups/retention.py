@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from datetime import datetime
 from typing import NamedTuple
 
 from nova0.objects import schedule
-from nova0.objects.backup_plan import Settings
+from nova0.objects.backup_plan import KEEP_ALL_HOURS, Settings
 
 CLOCK_TOLERANCE_S = 86_400
 
@@ -22,9 +23,17 @@ def future(backups: list[Dated], now: float) -> list[str]:
     return [one.name for one in backups if one.made_at > now + CLOCK_TOLERANCE_S]
 
 
-def kept(backups: list[Dated], settings: Settings, now: float) -> set[str]:
+def existing(backups: list[Dated], settings: Settings, plan_created_at: float) -> set[str]:
+    """Return the backups that were in the repository before the plan, unless the user has let the plan prune them."""
+    if settings.existing_backups is None:
+        return {one.name for one in backups if one.made_at < plan_created_at}
+    return set(settings.existing_backups)
+
+
+def kept(backups: list[Dated], settings: Settings, now: float, protected: Collection[str] = ()) -> set[str]:
     """Return the names to keep, from a list that starts with the last one written.
 
+    The recent backups and the `protected` ones stay in addition to those that the settings select.
     Only periods that have a backup count, so a pause or a jump of the clock expires nothing. A backup that is damaged
     or dated in the future takes no other's place.
     """
@@ -43,4 +52,5 @@ def kept(backups: list[Dated], settings: Settings, now: float) -> set[str]:
             if len(covered) < count and period not in covered:
                 names.add(one.name)
                 covered |= {period} if one.is_intact else set()
-    return names
+    recent = {one.name for one in backups if now - one.made_at <= KEEP_ALL_HOURS * 3600}
+    return names.union(recent, protected)

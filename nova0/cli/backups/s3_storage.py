@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import errno
 import hashlib
 import re
 import sys
@@ -100,8 +101,12 @@ class S3Storage(RemoteStorage):
 
     def _set_aside(self, name: str) -> None:
         source = {"Bucket": self._bucket, "Key": self._prefix + name}
-        with self._translated():
-            self._client.copy_object(Bucket=self._bucket, Key=source["Key"] + DAMAGED_SUFFIX, CopySource=source)
+        try:
+            with self._translated():
+                self._client.copy_object(Bucket=self._bucket, Key=source["Key"] + DAMAGED_SUFFIX, CopySource=source)
+        except DestinationError as error:
+            if error.errno != errno.EIO:  # The server cannot copy an object that it cannot read.
+                raise
         self._delete(name)
 
     @contextmanager
@@ -117,7 +122,8 @@ class S3Storage(RemoteStorage):
             code = re.sub(r"\W", "", str(error.response.get("Error", {}).get("Code")))[:64]
             kind = _Missing if code in ("NoSuchKey", "NoSuchBucket") else DestinationError
             cause = _CAUSES.get(code, "the server has refused a request")
-            raise kind(f"{self}: {cause} ({code})", is_full=code in _FULL) from None
+            number = errno.EIO if code == "InternalError" else None
+            raise kind(f"{self}: {cause} ({code})", is_full=code in _FULL, number=number) from None
         except SSLError:
             raise unreachable(f"{self}: TLS failed: if the server has a private CA, set AWS_CA_BUNDLE") from None
         except (BotoCoreError, ResponseParserError, HTTPError) as error:
@@ -125,4 +131,7 @@ class S3Storage(RemoteStorage):
 
 
 class _Interrupted(DestinationError):
-    """The connection broke during a download."""
+    """The connection broke during a download. A server also does that if it cannot read the rest of the object."""
+
+    def __init__(self, message: str) -> None:
+        super().__init__(message, number=errno.EIO)

@@ -71,9 +71,6 @@ class Backup:
                 self._previous_files = self._previous_files or older.data_files()
                 if not older.failed:
                     break
-        self._previous.volumes = {
-            id: one for id, one in self._previous.volumes.items() if repository.has_all([one.disk])
-        }
 
     def save_disks(self) -> None:
         """Save all servers and volumes. Failures are recorded in the manifest, and do not stop the others."""
@@ -148,7 +145,8 @@ class Backup:
             self.manifest.failed[item.id] = f"{title(item)}: {error}"
             if isinstance(error, NotSupported) and item.kind == "server":
                 self.manifest.failed[item.id] += f" (the server property {BACKUP_PROPERTY}=false excludes it)"
-            return not isinstance(error, CaptureInterrupted | Stale)
+            # After damage in the previous backup, the next attempt reads the whole disk.
+            return not isinstance(error, CaptureInterrupted | Stale | Damaged)
         return True
 
     def _save_volume(self, item: Item, saved: SavedVolume, captures: ExitStack) -> None:
@@ -192,6 +190,9 @@ class Backup:
 
     def _begin_volume(self, saved: SavedVolume, captures: ExitStack) -> tuple[SavedVolume, Capture, Bitmaps]:
         previous = self._previous.volumes.get(saved.label.id)
+        if previous and not self._repository.has_all([previous.disk]):
+            del self._previous.volumes[saved.label.id]
+            previous = None
         bitmaps = Bitmaps(since=previous.bitmap if previous else "", new=self._repository.new_bitmap())
         capture = captures.enter_context(Capture(self._client, saved.host))
         capture.ask("begin_volume", volume=saved.volume, bitmaps=bitmaps)

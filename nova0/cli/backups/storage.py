@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import errno
+import re
 import threading
 from abc import ABC, abstractmethod
 from typing import Any, Protocol
@@ -9,8 +11,11 @@ from typing import Any, Protocol
 from nova0.cli.backups.client import Client
 from nova0.cli.failure import Failure
 from nova0.mesh.errors import MeshError
-from nova0.objects.errors import NoSpace
+from nova0.objects.errors import DriverError, NoSpace
 from nova0.rpcapi.backup_files import PIECE_BYTES
+
+# A bad sector or a wrong checksum gives EIO. ext4 and XFS report corrupt metadata with the other two.
+READ_ERRORS = (errno.EIO, errno.EBADMSG, errno.EUCLEAN)
 
 
 class Storage(Protocol):
@@ -26,7 +31,7 @@ class Storage(Protocol):
         """Return whether a file exists. Changes by others may be seen only after `refresh`."""
 
     def read(self, name: str, max_bytes: int) -> bytes | None:
-        """Return the start of a file, or None if it is missing."""
+        """Return the start of a file, or None if it is missing. An error of the medium has one of READ_ERRORS."""
 
     def write(self, name: str, data: bytes) -> None:
         """Replace a file, completely or not at all, and return when it is durable."""
@@ -44,9 +49,9 @@ class Storage(Protocol):
 class DestinationError(OSError):
     """A remote destination is unreachable or has refused a request."""
 
-    def __init__(self, message: str, *, is_full: bool = False) -> None:
+    def __init__(self, message: str, *, is_full: bool = False, number: int | None = None) -> None:
         super().__init__(message)
-        self.is_full = is_full
+        self.is_full, self.errno = is_full, number
 
 
 class RemoteStorage(ABC):
@@ -132,4 +137,7 @@ class HostStorage(RemoteStorage):
             with self._lock:
                 return self._client.ask(f"backups.{method}", host=self._host, root=self._root, **arguments)
         except (MeshError, Failure) as error:
-            raise DestinationError(f"{self}: {error.message}", is_full=isinstance(error, NoSpace)) from None
+            # A host of any release sends its OSError as text.
+            found = re.search(r"\[Errno (\d+)]", error.message) if isinstance(error, DriverError) else None
+            is_full, number = isinstance(error, NoSpace), int(found[1]) if found else None
+            raise DestinationError(f"{self}: {error.message}", is_full=is_full, number=number) from None

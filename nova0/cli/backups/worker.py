@@ -71,15 +71,15 @@ class Job:
                     self._index()
 
     def _back_up(self) -> None:
-        report = self._report
+        order, report = self._order, self._report
         result = saving.save(self._client, self._repository, self._state_path, self._output, images=True)
         report.backup, report.summary, report.notes = result["name"], saving.describe(result), result["notes"]
         report.errors += [f"not saved: {line}" for line in result["failed"]]
-        if not self._order.trusts_clock:
+        if not order.trusts_clock:
             report.notes.append("nothing was pruned, because the clock may be wrong: see `nova0 doctor`")
             return
         self._output.stage("prune")
-        pruned, future = maintenance.rotate(self._repository, self._order.settings)
+        pruned, future = maintenance.rotate(self._repository, order.settings, order.plan_created_at, order.scheduled_backups)
         report.summary += f"; pruned {counted(len(pruned), 'backup')}"
         report.notes += [
             f"backup {name} is kept, because it is dated in the future: see `nova0 backup rm`" for name in future

@@ -1,6 +1,7 @@
 """Schedule backups of the whole cloud, a server, a volume or all servers with a tag.
 
 With --all, the controller saves every disk, the database and the keys in a repository each night, and tests them.
+It keeps all backups of the last 48 hours, and leaves alone those that the repository already has.
 Run it as root on the controller. S3 credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. The other plans
 keep their copies in this cloud (docs/how-to/backup.md).
 

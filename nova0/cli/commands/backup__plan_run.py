@@ -1,5 +1,8 @@
 """Run a backup plan now, or join its run in progress, and wait for the result.
 
+A plan for the whole cloud keeps its recent backups. In a plan for servers or a volume, the new backup counts towards
+--keep, so a plan that already has that many deletes its oldest.
+
 The exit code is 1 if anything was not saved, or with --test if a backup is damaged or a server does not start from it.
 
 Example:

@@ -1,7 +1,7 @@
 """Change a backup plan. Only root on the controller can change a plan for the whole cloud.
 
-With --to, the plan continues in another repository, and the backups in the former one stay. Repeat the present
-destination to store new S3 credentials.
+With --to, the plan continues in another repository, and the backups in the former one stay. So do those that the
+new one already has, unless you pass --prune-existing. Repeat the present destination to store new S3 credentials.
 
 Example:
     $ sudo nova0 backup-plan set 3f2a9c1e --at 04:30 --keep-monthly 12

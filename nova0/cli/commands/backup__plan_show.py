@@ -26,6 +26,7 @@ def run(args: argparse.Namespace) -> Result:
             "the whole cloud",
         )
         fields = [("id", plan["id"]), ("target", target), ("schedule", plans.when(plan)), ("keeps", plans.kept(plan))]
+        fields += [("also keeps", plans.also_kept(plan))] if plans.is_for_cloud(plan) else []
         fields += [("stored in", plan.get("stored_in")), *(("omits", one) for one in plan.get("omits", ()))]
         for one in plan["last_runs"]:
             label = one.get("server_id") or one["volume_id"]

@@ -12,7 +12,7 @@ from nova0.objects.backup_plan import JobKind, Report, Restore, Update
 RETRY_S = 3600.0
 DAY_S = 86_400
 MAX_INTERRUPTIONS = 3
-MAX_HISTORY = 10  # A plan keeps this many finished jobs of each kind.
+MAX_HISTORY = 10  # A plan keeps this many finished jobs of each kind, and those of its last scheduled backup.
 
 
 def unfinished() -> list[JobRow]:
@@ -46,8 +46,8 @@ def enqueue(plan: PlanRow, kind: JobKind, cause: str, restore: Restore | None = 
     notify(Topic.BACKUPS)
     for job in unfinished():
         if (job.plan_id, job.kind, job.restore) == (plan.id, kind, restore):
-            if cause == "request":
-                JobRow.change({"uuid": job.uuid}, cause=cause)
+            if cause == "request" and job.cause != cause:
+                JobRow.change({"uuid": job.uuid}, cause="joined")
             return job
     return JobRow.create(plan_id=plan.id, kind=kind, cause=cause, restore=restore)
 
@@ -97,8 +97,15 @@ def finish(job: JobRow, report: Report) -> None:
     if job.kind == "backup" and state == "done":
         PlanRow.change({"id": job.plan_id}, succeeded_at=now())
     history = JobRow.where("plan_id = ? AND kind = ? AND finished_at IS NOT NULL ORDER BY id", job.plan_id, job.kind)
+    needed = {one.id for one in _last_scheduled(job.plan_id)}
     for old in history[:-MAX_HISTORY]:
-        old.delete_instance()
+        if old.id not in needed:
+            old.delete_instance()
+
+
+def scheduled_backups(job: JobRow) -> list[str]:
+    """Return the earlier backups that must outlast a job, because they are those of the plan's last scheduled run."""
+    return [] if job.cause == "schedule" else [one.report.backup for one in _last_scheduled(job.plan_id)]
 
 
 def known_backups(plan: PlanRow) -> list[str]:
@@ -110,6 +117,18 @@ def known_backups(plan: PlanRow) -> list[str]:
 def saved_servers() -> set[str]:
     """Return the IDs of the servers that have a restore point."""
     return {id for (id,) in DATABASE.rows("SELECT DISTINCT server_id FROM restore_point")}
+
+
+def _last_scheduled(plan_id: str) -> list[JobRow]:
+    """Return the last scheduled job that has written a backup, and the last retry and joined job that followed it.
+
+    The latter may stand for a scheduled run, but they can also be the retry of a request.
+    """
+    found: dict[str, JobRow] = {}
+    for job in JobRow.where("plan_id = ? AND kind = 'backup' AND cause <> 'request' ORDER BY id DESC", plan_id):
+        if job.report.backup and "schedule" not in found:
+            found.setdefault(job.cause, job)
+    return list(found.values())
 
 
 def _needs_retry(backup: JobRow) -> bool:

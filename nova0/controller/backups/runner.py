@@ -127,6 +127,8 @@ class Runner:
             settings=plan.settings,
             known_backups=jobs.known_backups(plan),
             trusts_clock=abs(slow_clock.lag_s()) <= jobs.DAY_S,
+            plan_created_at=plan.created_at,
+            scheduled_backups=jobs.scheduled_backups(job),
             restore=job.restore,
         )
 
@@ -134,7 +136,7 @@ class Runner:
 def _choose(unfinished: list[JobRow]) -> list[JobRow]:
     """Return the jobs that should run now."""
     ordered = sorted(unfinished, key=lambda job: job.state != "running")
-    if any(job.kind != "test" and job.cause == "request" for job in ordered):
+    if any(job.kind != "test" and job.cause in ("request", "joined") for job in ordered):
         ordered = [job for job in ordered if job.kind != "test"]
     restores = [job for job in ordered if job.kind == "restore"]
     return restores[:1] + [job for job in ordered if job.kind != "restore"][:1]

@@ -2,6 +2,7 @@
 
 import argparse
 import codecs
+from contextlib import closing
 from datetime import datetime
 
 import pytest
@@ -12,7 +13,10 @@ from nova0.cli.backups import destinations, recovery_key, retention, storage
 from nova0.cli.backups.repository import Repository
 from nova0.cli.backups.retention import Dated
 from nova0.cli.failure import Failure
-from nova0.objects.backup_plan import Settings
+from nova0.controller.backups import jobs
+from nova0.controller.backups.tables import JobRow, PlanRow
+from nova0.controller.db.backends.factory import open_store
+from nova0.objects.backup_plan import Report, Settings
 from nova0.objects.schedule import Schedule, zone
 from nova0.rpcapi.backup_files import PIECE_BYTES
 
@@ -65,6 +69,12 @@ def test_two_years_of_nightly_backups_leave_the_days_weeks_and_months():
     ]
 
 
+def test_all_backups_of_the_last_48_hours_stay():
+    now, settings = at("2027-05-10T23:00Z"), Settings(keep_daily=0, keep_weekly=0, keep_monthly=0)
+    backups = [Dated(str(hours), now - hours * 3600, True) for hours in (0, 1, 21, 47.9, 48.1)]
+    assert retention.kept(backups, settings, now) == {"0", "1", "21", "47.9"}
+
+
 def test_a_wrong_clock_does_not_expire_good_backups():
     good, tomorrow = nightly([], TWO_YEARS), TWO_YEARS[-1] + DAY
     assert set(good) < set(nightly(good, [day * DAY for day in range(1, 400)]))
@@ -115,6 +125,31 @@ def test_a_recovery_key_is_read_as_people_save_it_and_a_typing_error_is_named(tm
     for wrong in (b"", key[1:].encode(), ("A" if key[0] != "A" else "B").encode() + key[1:].encode()):
         with pytest.raises(Failure, match="typing errors"):
             opened(wrong)
+
+
+def test_the_last_scheduled_backup_outlasts_any_number_of_requests(tmp_path):
+    def run(cause, backup, *, is_joined=False):
+        """Return the earlier backups that the job must keep."""
+        job = jobs.enqueue(plan, "backup", cause)
+        if is_joined:
+            jobs.enqueue(plan, "backup", "request")
+        protected = jobs.scheduled_backups(JobRow.known("uuid", job.uuid))
+        jobs.finish(job, Report(backup=backup, errors=[] if backup else ["the disk is not mounted"]))
+        return protected
+
+    def scenario():
+        assert (run("schedule", "monday"), run("schedule", "tuesday"), run("schedule", "")) == ([], [], [])
+        for number in range(jobs.MAX_HISTORY + 2):
+            assert run("request", f"by hand {number}") == ["tuesday"]
+        run("retry", "late")
+        run("schedule", "thursday", is_joined=True)
+        assert run("request", "by hand") == ["thursday", "late", "tuesday"]
+        run("schedule", "friday")
+        assert run("request", "by hand") == ["friday"] and JobRow.select().count() == jobs.MAX_HISTORY
+
+    plan = PlanRow(id="plan")
+    with closing(open_store(tmp_path / "store.sqlite")) as store:
+        store.write(scenario)
 
 
 def test_a_host_stores_a_file_that_needs_several_calls_and_only_in_a_repository(tmp_path):

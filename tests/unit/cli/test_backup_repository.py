@@ -5,6 +5,7 @@ import hashlib
 import json
 import random
 import shutil
+import time
 import uuid
 
 import pytest
@@ -104,6 +105,37 @@ def test_a_plan_keeps_an_intact_backup_beside_a_damaged_one_which_can_be_removed
     (repository.path / repository.manifest_file(names[2])).write_bytes(b"x")
     assert maintenance.remove(repository, names[2]) == 0
     assert (repository.names(), maintenance.verify(repository, Progress(quiet=True))) == ([names[1]], [])
+
+
+@pytest.mark.parametrize(("recorded", "kept"), [(None, [2, 0]), ([1], [2, 1]), ([], [2])], ids=["0.4.0", "listed", "none"])
+def test_a_plan_leaves_alone_the_backups_from_before_it_but_an_explicit_prune_does_not(repository, recorded, kept):
+    names = [add(repository, b"a", made_at) for made_at in (100, 300, 400)]
+    existing = None if recorded is None else tuple(names[one] for one in recorded)
+    maintenance.rotate(repository, Settings(existing_backups=existing), plan_created_at=200)
+    assert repository.names() == [names[one] for one in kept]
+    newest = [add(repository, b"a", time.time()) for _ in range(2)][-1]
+    maintenance.prune(repository, 1)
+    assert repository.names() == [newest]
+
+
+def test_a_damaged_copy_is_not_the_last_copy_of_what_failed_later(repository):
+    names = [add(repository, data) for data in (b"a", b"b", None)]
+    (repository.path / block_of(repository, names[1])).unlink()
+    maintenance.rotate(repository, Settings())
+    assert names[0] in repository.names()
+
+
+def test_blocks_stay_while_another_machine_completes_a_backup(repository, monkeypatch):
+    def sizes(folder):
+        if folder == "blocks/ff":
+            repository.add(manifest)
+        return listed(folder)
+
+    listed, manifest = repository.storage.sizes, Manifest(made_at=1, controller=repository.write(1, [Extent(0, 1, b"a")]))
+    monkeypatch.setattr(repository.storage, "sizes", sizes)
+    with pytest.raises(Failure, match="another machine"):
+        maintenance.delete_unused_blocks(repository)
+    assert repository.has_all([manifest.controller])
 
 
 def test_a_backup_is_not_completed_without_its_blocks_or_its_disk(repository, tmp_path):

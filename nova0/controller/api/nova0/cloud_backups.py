@@ -12,6 +12,7 @@ from nova0.controller.api.resource import route
 from nova0.controller.backups import jobs, plans, service
 from nova0.controller.backups.tables import JobRow, PlanRow, PointRow
 from nova0.controller.formats import validation as v
+from nova0.objects.backup_plan import KEEP_ALL_HOURS
 
 _RESTORE = {
     "mode": {"enum": ["replace", "copy", "disk"]},
@@ -94,10 +95,12 @@ def _plan(plan: PlanRow) -> dict[str, Any]:
         "id": plan.id,
         "destination": plan.destination,
         "stored_in": plan.destination,
+        "repository_id": plan.repository_id,
         "omits": service.OMITTED,
         "encrypted": plan.is_encrypted,
         "warnings": service.warnings(plan),
         **msgspec.to_builtins(plan.settings),
+        "keep_all_hours": KEEP_ALL_HOURS,
         "paused": plan.is_paused,
         "next_run_at": None if plan.is_paused else seconds_z(plan.settings.schedule().next(plan.counted_from)),
         "succeeded_at": seconds_z(plan.succeeded_at or None),

@@ -1,6 +1,6 @@
 // The backup plans, which run on the controller. An administrator sees those of all projects.
 import { may, nova0, session, volume } from "../api.js";
-import { ask, attempt, confirmDelete, toast } from "../dialog.js";
+import { ask, confirmDelete, toast } from "../dialog.js";
 import { byName, nameOf } from "../format.js";
 import { t } from "../language.js";
 import { servers, useData } from "../live.js";
@@ -37,6 +37,15 @@ export function addPlan(targets, { warns = true } = {}) {
   });
 }
 
+function runPlan(plan) {
+  ask({
+    title: t("Back up now"),
+    text: t("The plan keeps {rotation} of the backups of each server or volume. If it already has that many, the new backup replaces the oldest.", plan),
+    confirm: t("Back up now"),
+    run: () => nova0.post(`/backup-plans/${plan.id}/run`),
+  });
+}
+
 export function removePlan(plan) {
   confirmDelete(t("Delete this backup plan?"), t("The backups that it has made are kept."), () => nova0.delete(`/backup-plans/${plan.id}`));
 }
@@ -64,7 +73,7 @@ export default function Backups() {
     { title: t("Stored in"), class: "prose wide", cell: (plan) => plan.stored_in },
     timeColumn(t("Last run"), (plan) => plan.last_runs.map((run) => run.time).sort().at(-1)),
     { title: t("Result"), class: "prose", isBelow: true, cell: resultOf },
-    may("member") && buttonsColumn((one) => [[t("Back up now"), attempt(() => nova0.post(`/backup-plans/${one.id}/run`))], [t("Delete"), () => removePlan(one), "destructive"]]),
+    may("member") && buttonsColumn((one) => [[t("Back up now"), () => runPlan(one)], [t("Delete"), () => removePlan(one), "destructive"]]),
   ];
   const actions = may("member") && html`<button class="primary" disabled=${!targets.length} onClick=${() => addPlan(targets, { warns: false })}>${t("Add a backup plan")}</button>`;
   const empty = { icon: "backups", title: t("No plans for single servers or volumes yet."), text: t("A plan backs up a server or a volume every day or week, and deletes the oldest copies.") };

@@ -39,6 +39,8 @@ function Plan({ plan }) {
       [t("Stored in"), `${plan.destination} (${plan.encrypted ? t("encrypted") : t("not encrypted")})`],
       [t("Next backup"), plan.next_run_at && time(plan.next_run_at)],
       [t("Backups to keep"), t("The newest {keep_last}, {keep_daily} daily, {keep_weekly} weekly and {keep_monthly} monthly", plan)],
+      [t("Also kept"), t("All backups of the last {keep_all_hours} hours, and the last scheduled one", plan)],
+      [t("Backups from before the plan"), plan.existing_backups?.length !== 0 && t("Kept until you delete them")],
       [t("Not included"), plan.omits.join("; ")],
       [t("Last backup"), job("backup")],
       [t("Last test"), job("test")],
