@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from nova0.controller.compute import backup_health
+from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.image import catalogue
 from nova0.host.operations import disks
 from nova0.mesh.errors import StreamBroken
@@ -94,6 +95,17 @@ def test_rotation_removes_only_older_backups_of_that_server_and_type_and_only_af
     world.act(one, "createBackup", {"name": "f", "backup_type": "daily", "rotation": 1})
     world.wait_idle()
     assert sorted(image["name"] for image in images(world)) == ["b", "c", "d", "e"]
+
+
+def test_rotation_spares_a_protected_backup(world):
+    server, body = world.boot(), {"backup_type": "daily", "rotation": 1}
+    world.do(server, "createBackup", body | {"name": "a"})
+    [image] = images(world)
+    world.store.write(lambda: ImageRow.change({"id": image["id"]}, protected=True))
+    world.do(server, "createBackup", body | {"name": "b"})
+    names = sorted(one["name"] for one in images(world))
+    world.store.write(lambda: ImageRow.change({"id": image["id"]}, protected=False))
+    assert names == ["a", "b"]
 
 
 def test_a_plan_backs_up_what_has_its_tag_once_a_period_and_tries_again_after_a_failure(world, option):

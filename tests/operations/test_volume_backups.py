@@ -129,6 +129,27 @@ def test_a_plan_keeps_its_newest_and_deletes_only_its_own(world, kind):
     assert sorted(one["volume_id"] for one in listed(world, f"{kind}s")) == sorted([root] * 3 + [data] * 2)
 
 
+@pytest.mark.parametrize(("kind", "call"), [("snapshot", "snapshot"), ("backup", "offer_copy")])
+def test_a_plan_keeps_its_only_copy_until_the_next_is_complete(world, kind, call):
+    def statuses():
+        return {one["id"]: one["status"] for one in listed(world, f"{kind}s")}
+
+    plan(world, volume_id=world.new_volume(), makes=kind, rotation=1)
+    assert a_day(world) == [""]
+    [old] = statuses()
+    world.later(86_400)
+    with world.held(call) as reached:
+        world.conductor.run_backup_plans()
+        reached()
+        world.conductor.run_backup_plans()
+        during = statuses()
+    world.wait_idle()
+    assert during.pop(old, "deleted") == "available" and list(during.values()) == ["creating"]
+    world.conductor.run_backup_plans()
+    world.wait_idle()
+    assert statuses() == dict.fromkeys(during, "available")
+
+
 def test_a_full_quota_and_an_absent_host_are_shown_and_stop_no_other_plan(world, option, monkeypatch):
     away = world.new_volume()
     [(host,)] = world.sql("SELECT host FROM volume WHERE id = ?", away)

@@ -137,3 +137,13 @@ def test_a_store_saved_during_a_backups_upload_does_not_delete_that_backup(world
         restored = cinder(world, "POST", f"/backups/{backup}/restore", {"restore": {}}).json()["restore"]
         world.wait_idle()
         assert world.volume(restored["volume_id"])["status"] == "available"
+
+
+def test_a_deleted_server_takes_along_only_the_marked_volumes_that_have_no_snapshot(world):
+    server, (marked, plain, with_snapshot) = world.boot(), (world.new_volume() for _ in range(3))
+    assert world.request("POST", "/volume/v3/snapshots", {"snapshot": {"volume_id": with_snapshot}}).ok
+    for volume in (marked, plain, with_snapshot):
+        attach(world, server, volume, delete_on_termination=volume != plain)
+    world.do(server, "forceDelete")
+    world.wait_idle()
+    assert set(world.sql("SELECT id, status FROM volume")) == {(plain, "available"), (with_snapshot, "available")}

@@ -7,6 +7,7 @@ import pytest
 from gevent.lock import RLock
 from msgspec import structs
 
+from nova0.controller.compute.operations.delete import Delete
 from nova0.controller.db.compute_tables import ClaimRow, HostRow, InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.objects.errors import DriverError
@@ -68,13 +69,20 @@ def test_delete_during_prepare_leaves_no_guest(cloud):
 
 
 @pytest.mark.covers("S295")
-def test_with_its_host_silent_a_server_is_gone_at_once_but_its_claim_stays(cloud):
+def test_with_its_host_silent_a_server_is_gone_at_once_but_its_claim_stays(cloud, monkeypatch):
+    def await_host(operation):
+        attempts.append(step(operation))
+        return attempts[-1]
+
+    attempts, step = [], Delete.await_host
+    monkeypatch.setattr(Delete, "await_host", await_host)
     host = cloud.host("lab1")
     uuid = cloud.boot()
     cloud.settled(uuid)
     cloud.net.kill(host.bus)
     cloud.ask("delete", uuid)
     gone(cloud, uuid)
+    wait_until(lambda: len(attempts) > 1 or not claims(cloud), "the result of an attempt to reach the host is stored")
     assert claims(cloud) == 1, "the guest may still run with its address"
     again = cloud.host("lab1")
     again.guests_here[uuid] = PowerState.RUNNING
