@@ -3,6 +3,7 @@
 import email
 import email.policy
 import json
+import os
 import subprocess
 import sys
 from contextlib import contextmanager
@@ -66,7 +67,8 @@ def overriding(folder, code_by_module):
     """Return the variables with which a process runs some code in each of these modules, right after its import."""
     (folder / "overrides").mkdir()
     (folder / "overrides/sitecustomize.py").write_text(f"WANTED = {code_by_module!r}{_OVERRIDES}")
-    return {"PYTHONPATH": str(folder / "overrides")}
+    inherited = os.environ.get("PYTHONPATH")  # scripts/mutants selects its copy of the code with it.
+    return {"PYTHONPATH": os.pathsep.join(filter(None, [str(folder / "overrides"), inherited]))}
 
 
 class Webhook:
