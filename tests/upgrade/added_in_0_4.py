@@ -7,6 +7,9 @@ import tempfile
 from contextlib import closing
 from pathlib import Path
 
+from nova0.cli.backups import maintenance, plan_test
+from nova0.cli.backups.repository import Repository
+from nova0.cli.output import Progress
 from nova0.controller.compute import metrics
 from nova0.controller.compute.usage_history import archive, samples
 from nova0.controller.identity.credentials import Vault
@@ -87,7 +90,8 @@ def _alert_destination(cloud, admin):
 
 
 def _image(demo, name, data, **properties):
-    id = demo("POST", "/image/v2/images", {"name": name, "disk_format": "raw", "container_format": "bare"} | properties)["id"]
+    wanted = {"name": name, "disk_format": "raw", "container_format": "bare"} | properties
+    id = demo("POST", "/image/v2/images", wanted)["id"]
     demo("PUT", f"/image/v2/images/{id}/file", data=data, headers={"Content-Type": "application/octet-stream"})
     return id
 
@@ -171,7 +175,7 @@ def _cloud_plans(cloud, server):
 
 
 def _verify_cloud_plan(cloud, admin, server, place, stored):
-    """Point the plan at its moved repository, which the plan's own key must open. Then test, restore and back up."""
+    """Point the plan at its moved repository, which the plan's own key must open. Then verify, restore and back up."""
 
     def shown():
         return admin("GET", f"{API}/cloud-backup-plans/{stored['id']}")["cloud_backup_plan"]
@@ -183,7 +187,9 @@ def _verify_cloud_plan(cloud, admin, server, place, stored):
     assert (listed("--key-file", "-", stdin=stored["key"]) if stored["key"] else listed()) == stored["backups"]
     wait_until(lambda: not shown()["jobs"], "the missed run has ended", timeout_s=120)
     cloud.nova0("lab1", "backup-plan", "set", stored["id"], "--to", str(place))
-    assert "the newest database" in cloud.nova0("lab1", "backup-plan", "run", stored["id"], "--test")
+    repository = Repository(place, stored["key"] or "")
+    assert maintenance.verify(repository, Progress(quiet=True)) == []
+    plan_test._open_database(repository, repository.manifest(stored["backups"][0]["name"]), cloud.home / "lab1")
     words = "--server", server, "--replace", "--yes", "--backup", stored["backups"][-1]["name"]
     assert "restored from backup" in cloud.nova0("lab1", "restore", str(place), *words)
     only_newest = "--keep", "1", "--keep-daily", "0", "--keep-weekly", "0", "--keep-monthly", "0"
@@ -194,7 +200,7 @@ def _verify_cloud_plan(cloud, admin, server, place, stored):
 
 
 def _history(cloud, admin, server):
-    """Restart the cloud, which writes the usage history. Return the yearly averages of a host, a server and a volume."""
+    """Restart the cloud, which writes the usage history. Return the averages of a host, a server and a volume."""
 
     def has_samples():
         return all(len(admin("GET", f"{API}/{path}/metrics?range=hour")["metrics"]["samples"]) > 2 for path in paths)
