@@ -20,7 +20,9 @@ def wants_release(release: str) -> bool:
     value = os.environ.get(COMPAT_VARIABLE, "")
     listed = set(value.replace(",", " ").split())
     if listed - {"0.1", "0.2", "0.3"}:
-        raise ValueError(f"{COMPAT_VARIABLE}={value!r} is not supported: set it to 0.1, 0.2, 0.3 or a list such as 0.1,0.2, or unset it")
+        raise ValueError(
+            f"{COMPAT_VARIABLE}={value!r} is not supported: set it to 0.1, 0.2, 0.3 or a list of these, or unset it"
+        )
     return release in listed
 
 

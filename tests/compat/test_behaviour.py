@@ -27,7 +27,13 @@ def observed(python, home, **variables):
 
 @pytest.mark.parametrize(
     ("release", "variables"),
-    [(V0_1_0, {"NOVA0_COMPAT": "0.1"}), (V0_1_0, {"NOVA0_COMPAT": "0.2, 0.1"}), (V0_2_0, {}), (V0_3_0, {}), (V0_4_0, {}),],
+    [
+        (V0_1_0, {"NOVA0_COMPAT": "0.1"}),
+        (V0_1_0, {"NOVA0_COMPAT": "0.2, 0.1"}),
+        (V0_2_0, {}),
+        (V0_3_0, {}),
+        (V0_4_0, {}),
+    ],
     ids=["0.1", "0.1 and 0.2", "0.2", "0.3", "0.4"],
 )
 def test_commands_have_the_exit_codes_and_effects_of_a_release(release, variables, tmp_path):

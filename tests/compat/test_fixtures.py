@@ -71,7 +71,9 @@ def passed(directory, text, **variables):
 
 
 @pytest.mark.parametrize(
-    ("release", "compat"), [(V0_1_0, "0.1,0.2"), (V0_2_0, "0.2"), (V0_3_0, ""), (V0_4_0, "")], ids=["0.1", "0.2", "0.3", "0.4"]
+    ("release", "compat"),
+    [(V0_1_0, "0.1,0.2"), (V0_2_0, "0.2"), (V0_3_0, ""), (V0_4_0, "")],
+    ids=["0.1", "0.2", "0.3", "0.4"],
 )
 def test_a_releases_own_tests_of_the_fixtures_pass(release, compat, tmp_path):
     module = ast.parse((release.source() / "tests/unit/cli/test_ephemeral.py").read_text())

@@ -50,7 +50,14 @@ def store(cloud):
         ("demo", f"/v2.1/servers/{box}/metadata"),
         ("demo", f"/dns/v2/zones/{zone}"),
     ]
-    stored = {"app": app, "box": box, "installer": installer, "server_plan": plan, "plans": plans, "alert_url": alert_url}
+    stored = {
+        "app": app,
+        "box": box,
+        "installer": installer,
+        "server_plan": plan,
+        "plans": plans,
+        "alert_url": alert_url,
+    }
     return stored | {"history": _history(cloud, admin, app), "api": _without_usage(cloud.told(asked))}
 
 

@@ -79,7 +79,9 @@ class Job:
             report.notes.append("nothing was pruned, because the clock may be wrong: see `nova0 doctor`")
             return
         self._output.stage("prune")
-        pruned, future = maintenance.rotate(self._repository, order.settings, order.plan_created_at, order.scheduled_backups)
+        pruned, future = maintenance.rotate(
+            self._repository, order.settings, order.plan_created_at, order.scheduled_backups
+        )
         report.summary += f"; pruned {counted(len(pruned), 'backup')}"
         report.notes += [
             f"backup {name} is kept, because it is dated in the future: see `nova0 backup rm`" for name in future

@@ -35,7 +35,7 @@ class JobRow(Table):
     uuid = CharField(unique=True, default=new_id)
     plan_id = CharField(index=True)
     kind = CharField()
-    cause = CharField()  # It is "schedule", "retry", "request", or "joined" if a request has joined one of the first two.
+    cause = CharField()  # It is "schedule", "retry", "request", or "joined" once a request waits for a due job.
     restore = StructField(Restore, null=True)
     state = CharField(default="queued")  # It becomes "running", and then "done" or "failed".
     stage = TextField(default="")

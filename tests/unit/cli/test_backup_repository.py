@@ -107,7 +107,9 @@ def test_a_plan_keeps_an_intact_backup_beside_a_damaged_one_which_can_be_removed
     assert (repository.names(), maintenance.verify(repository, Progress(quiet=True))) == ([names[1]], [])
 
 
-@pytest.mark.parametrize(("recorded", "kept"), [(None, [2, 0]), ([1], [2, 1]), ([], [2])], ids=["0.4.0", "listed", "none"])
+@pytest.mark.parametrize(
+    ("recorded", "kept"), [(None, [2, 0]), ([1], [2, 1]), ([], [2])], ids=["0.4.0", "listed", "none"]
+)
 def test_a_plan_leaves_alone_the_backups_from_before_it_but_an_explicit_prune_does_not(repository, recorded, kept):
     names = [add(repository, b"a", made_at) for made_at in (100, 300, 400)]
     existing = None if recorded is None else tuple(names[one] for one in recorded)
@@ -131,7 +133,10 @@ def test_blocks_stay_while_another_machine_completes_a_backup(repository, monkey
             repository.add(manifest)
         return listed(folder)
 
-    listed, manifest = repository.storage.sizes, Manifest(made_at=1, controller=repository.write(1, [Extent(0, 1, b"a")]))
+    listed, manifest = (
+        repository.storage.sizes,
+        Manifest(made_at=1, controller=repository.write(1, [Extent(0, 1, b"a")])),
+    )
     monkeypatch.setattr(repository.storage, "sizes", sizes)
     with pytest.raises(Failure, match="another machine"):
         maintenance.delete_unused_blocks(repository)
