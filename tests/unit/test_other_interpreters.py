@@ -35,7 +35,11 @@ def private_python(tmp_path_factory):
     shutil.copytree(library, copy := prefix / "lib" / library.name, ignore=omitted, ignore_dangling_symlinks=True)
     (prefix / "bin").mkdir()
     python = shutil.copy(Path(sys.executable).resolve(), prefix / "bin/python3")
+    for tool in ("registry", "cloud-init"):
+        (prefix / tool).symlink_to(Path(sys.prefix, tool))
     (copy / "sitecustomize.py").write_text(f"import site; site.addsitedir({sysconfig.get_path('purelib')!r})")
+    script = Path(sys.executable).with_name("nova0")
+    Path(shutil.copy(script, prefix / "bin")).write_text(f"#!{python}\n" + script.read_text().partition("\n")[2])
     prefix.chmod(0o700)
     assert subprocess.check_output([python, "-c", "import os; print(os.__file__)"], text=True).startswith(str(copy))
     return str(python)
