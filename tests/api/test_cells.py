@@ -3,16 +3,22 @@
 import base64
 from functools import partial
 
+import gevent
 import pytest
 from cell_tree import VERSION, ok, tree_of
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from served import Clients, client_env
+from test_identity_delegation import by_credential
 
+from nova0 import websocket
 from nova0.config import CONF
+from nova0.controller.api import sessions
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.network_tables import SecurityGroupRow, SecurityGroupRuleRow
+from tests.api.identity_requests import member
 from tests.stock_client import clients_bin
+from tests.viewers import Viewer
 from tests.waiting import wait_until
 
 NOWHERE = "11111111-2222-4333-8444-555555555555"
@@ -264,3 +270,34 @@ def test_a_server_in_a_cell_has_snapshots_and_refuses_shares(tree):
     tree.wait(id, "ACTIVE")
     refusal = demo.post(f"/nova0/v1/servers/{id}/shares", {"share": {"name": "media", "restart": True}})
     assert not refusal.ok and "cell" in refusal.text
+
+
+def test_a_console_in_a_cell_ends_with_the_users_role_and_with_the_sites_consent(tree, monkeypatch):
+    monkeypatch.setattr(sessions, "CHECK_INTERVAL_S", 0.02)
+    user, west = member(tree.top), tree.clouds["west"]
+    id, serial = tree.boot("west", http=user), {"remote_console": {"protocol": "serial", "type": "serial"}}
+    at_site = f"/identity/v3/projects/{user.project_id}"
+
+    def assert_ends(change):
+        url = ok(user.post(f"/v2.1/servers/{id}/remote-consoles", serial, version="2.6"))["remote_console"]["url"]
+        with Viewer(url) as viewer:
+            viewer.send(b"x")
+            assert viewer.read(1) == b"x"
+            change()
+            with gevent.Timeout(20), pytest.raises(OSError, match="access to the server has ended"):
+                viewer.read(1)
+        with pytest.raises(websocket.Refused):
+            Viewer(url)
+
+    assert_ends(lambda: ok(west.admin.patch(at_site, {"project": {"enabled": False}})))
+    ok(west.admin.patch(at_site, {"project": {"enabled": True}}))
+    assert_ends(lambda: ok(tree.top.admin.patch(f"/identity/v3/users/{user.user_id}", {"user": {"enabled": False}})))
+    ok(tree.top.admin.delete(f"/v2.1/servers/{id}"), 204)
+    tree.wait(id, "gone", http=tree.top.admin)
+
+
+def test_a_wildcard_access_rule_reads_no_secret_of_a_cell(tree):
+    rules = [{"service": "key-manager", "method": "GET", "path": "/**"}]
+    robot = by_credential(tree.top, member(tree.top), access_rules=rules)
+    assert robot.get("/cells/west/key-manager/v1/secrets").status_code == 200
+    assert "returns a secret" in robot.get(f"/cells/west/key-manager/v1/secrets/{NOWHERE}/payload").text

@@ -45,16 +45,31 @@ def identify(environ: dict[str, Any], tokens: Tokens, public_url: str, store: St
     return identity
 
 
-def check_access_rules(identity: Identity, service: str, method: str, path: str, public_url: str) -> None:
-    """ApiError 401 where its application credential has access rules, and none is for this call. A rule's path may
-    leave out the name of the service, with which ours begins."""
-    rules = identity.credential.access_rules if identity.credential else []
+def check_access_rules(
+    identity: Identity, service: str, method: str, path: str, public_url: str, sensitive: tuple[str, ...] = ()
+) -> None:
+    """Raise ApiError 401 if the caller's application credential has access rules, and none allows this call.
+
+    A rule's path may omit the name of the service. Users take a wildcard rule for GET to be read-only, so a route with
+    `sensitive` segments also needs a rule that names one of them, or a rule that allows a POST to the same path.
+    """
+    if not (rules := identity.credential.access_rules if identity.credential else []):
+        return
     paths = {path, path.removeprefix(f"/{service}")}
     named = (service, *registry.apis()[service].aliases)
-    ours = (rule for rule in rules if rule["service"] in named and rule["method"] == method)
-    if rules and not any(_fits(rule["path"], one) for rule in ours for one in paths):
+
+    def patterns(method: str) -> list[str]:
+        ours = (rule["path"] for rule in rules if rule["service"] in named and rule["method"] == method)
+        return [pattern for pattern in ours if any(_fits(pattern, one) for one in paths)]
+
+    refusal = f"No access rule of this application credential allows {service} {method} {path}."
+    if not (fitting := patterns(method)):
+        raise unauthorized(public_url, refusal)
+    if sensitive and not any(word in one.split("/") for one in fitting for word in sensitive) and not patterns("POST"):
         raise unauthorized(
-            public_url, f"No access rule of this application credential allows {service} {method} {path}."
+            public_url,
+            f"{refusal} The call enters a server or returns a secret, so it needs a rule whose path names "
+            f"{sensitive[0]!r}, or a second rule for POST.",
         )
 
 

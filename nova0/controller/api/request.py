@@ -46,6 +46,7 @@ class Request(Caller):
     version: Version = MINIMUM
     legacy: bool = False
     body: Any = None
+    call: str = ""  # The name of the route in policy_file.
 
     def at_least(self, version: str) -> bool:
         """`request.at_least("2.19")`: the client asked for that microversion or a later one."""

@@ -31,6 +31,8 @@ and path with other versions or actions. `query` gives the schema of ONE value e
 unknown key is a 400 ("2.1": always; in a GET from 2.102 on anyway), otherwise it is left out silently (`query_open`:
 kept, unchecked).
 `needs`: public (no token), any (a token, also unscoped), reader, member, manager, admin; service (or admin).
+`sensitive`: the GET opens a channel into a guest or returns a secret, so an access rule must name one of these path
+segments (see `authentication.check_access_rules`).
 `raw=True`: the body is left to `request.stream()`; `content_types` then says whether there is one.
 For the OpenAPI document: `also` names the statuses that it gives beside `success` and the usual errors
 (`openapi/answers.py`), `gives` the content type of a success, `takes` the schema of a body that the function
@@ -77,6 +79,7 @@ class Route:
     raw: bool
     content_types: tuple[str, ...]
     function: Callable[..., Any] = field(repr=False)
+    sensitive: tuple[str, ...] = ()
 
     def offered_at(self, version: Version) -> bool:
         return self.since <= version <= self.until
@@ -111,6 +114,7 @@ def route(
     action: str | None = None,
     raw: bool = False,
     content_types: tuple[str, ...] = ("application/json",),
+    sensitive: tuple[str, ...] = (),
 ) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
     """See the module's example. May be stacked: one function on several paths."""
     if needs not in ROLES:
@@ -136,6 +140,7 @@ def route(
             raw=raw,
             content_types=content_types,
             function=function,
+            sensitive=sensitive,
         )
         function.__dict__.setdefault("routes", []).insert(0, made)
         return function

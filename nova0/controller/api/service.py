@@ -193,7 +193,8 @@ class Service:
             identity = authentication.identify(environ, self.tokens, services.public_url, services.store)
             connections.of(environ).known = True
             asked = environ["REQUEST_METHOD"], environ["nova0.path"]
-            authentication.check_access_rules(identity, self.name, *asked, services.public_url)
+            sensitive = tuple(word for one in variants for word in one.sensitive)
+            authentication.check_access_rules(identity, self.name, *asked, services.public_url, sensitive)
         global_id = request_ids.global_id(environ.get("HTTP_X_OPENSTACK_REQUEST_ID"))
         if global_id and is_parent(identity):  # The parent's client looks up the action by the parent's request ID.
             environ["nova0.request_id"] = global_id
@@ -238,6 +239,7 @@ class Service:
             body=value,
             identity=identity,
             policy_applied=True,
+            call=call_name(self.name, chosen.method, chosen.path, chosen.action),
         )
         return _made(self._call(chosen, request, params), at(chosen.success, version) or 200)
 

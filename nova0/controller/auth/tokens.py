@@ -114,6 +114,12 @@ class Identity:
         """Return the role names for policy checks, which ignore case as oslo.policy does."""
         return frozenset(implied(name.lower() for _, name in self.roles))
 
+    @cached_property
+    def is_read_only(self) -> bool:
+        """Return whether the access rules of an application credential allow only GET and HEAD requests."""
+        rules = self.credential.access_rules if self.credential else []
+        return bool(rules) and all(rule["method"] in ("GET", "HEAD") for rule in rules)
+
 
 class Tokens:
     """Seals and opens tokens with the key in state_dir/token.key (made 0600 if absent).

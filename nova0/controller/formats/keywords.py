@@ -17,12 +17,14 @@ import re2
 from jsonschema import Draft202012Validator
 from jsonschema.exceptions import ValidationError
 
+SECRET = "writeOnly"  # noqa: S105 - This standard annotation marks a secret field: see validation.secret.
 # In the order in which they are tried. What looks at one number comes before what looks at every item or letter.
 ORDER = (
     "type", "const", "enum", "minLength", "maxLength", "minItems", "maxItems", "minProperties", "maxProperties",
     "minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum", "required", "additionalProperties",
     "propertyNames", "pattern", "format", "anyOf", "oneOf", "properties", "items", "uniqueItems",
     "missing",  # a note, for the one who reads the error: see validation.missing
+    SECRET,
 )  # fmt: skip
 _RANK = {name: rank for rank, name in enumerate(ORDER)}
 Errors = Iterator[ValidationError]
@@ -156,6 +158,7 @@ def _too_long(what: type[str] | type[list[Any]] | type[dict[str, Any]], unit: st
 
 _OWN: dict[str, Any] = {
     "missing": lambda *_: (),
+    SECRET: lambda *_: (),
     "type": _type,
     "enum": _enum,
     "pattern": _pattern,
@@ -180,10 +183,15 @@ class Validator:
         self._keywords = _LEGACY if legacy else _STRICT
         self._schema = ordered(schema)
         self._steps: dict[int, list[tuple[Any, str, Any]]] = {}
+        self._secret_ids: set[int] = set()
         self._compile(self._schema)
 
     def first_error(self, value: Any) -> ValidationError | None:
         return next(self.descend(value, self._schema), None)
+
+    def involves_secret(self, error: ValidationError) -> bool:
+        """Return whether the invalid value is a secret, is a part of one, or can contain one."""
+        return id(error.schema) in self._secret_ids
 
     def descend(self, instance: Any, schema: Any, path: Any = None, schema_path: Any = None) -> Errors:
         for keyword, name, value in self._steps[id(schema)]:
@@ -199,7 +207,7 @@ class Validator:
     def is_type(instance: Any, name: str) -> bool:
         return _TYPES[name](instance)
 
-    def _compile(self, schema: dict[str, Any]) -> None:
+    def _compile(self, schema: dict[str, Any], *, is_secret: bool = False) -> None:
         unknown = [name for name in schema if name not in _RANK]
         if unknown:
             raise ValueError(f"a schema uses {', '.join(unknown)}, which this API does not read")
@@ -208,8 +216,11 @@ class Validator:
             for name, value in schema.items()
             if not (name == "required" and not value) and not (name == "additionalProperties" and value is True)
         ]
+        is_secret = is_secret or SECRET in schema
         for one in inner(schema):
-            self._compile(one)
+            self._compile(one, is_secret=is_secret)
+        if is_secret or any(id(one) in self._secret_ids for one in inner(schema)):
+            self._secret_ids.add(id(schema))
 
 
 def inner(schema: dict[str, Any]) -> list[dict[str, Any]]:

@@ -60,6 +60,11 @@ def or_null(schema: dict[str, Any]) -> dict[str, Any]:
     return {**schema, "type": [schema["type"], "null"]}
 
 
+def secret(schema: dict[str, Any]) -> dict[str, Any]:
+    """Mark a field as secret. No error then quotes its value, or the value of an object or list around it."""
+    return {**schema, keywords.SECRET: True}
+
+
 def mapping(values: dict[str, Any], keys: dict[str, Any] = KEY, most: int = MOST_PROPERTIES) -> dict[str, Any]:
     """A schema for an object whose names are the user's: at most `most`, each as `keys`, each value as `values`."""
     return {"type": "object", "maxProperties": most, "propertyNames": keys, "additionalProperties": values}
@@ -164,9 +169,11 @@ def check(
     """ApiError 400 naming the field where `value` is not as `schema` says; `schema` lives as long as the process.
 
     `query`: it is a query, name -> values. `brief`: the field is told without those around it."""
-    found = _validator(schema, legacy).first_error(value)
-    if found is not None:
-        raise ApiError(400, message(_closest(found), query=query, brief=brief), kind="HTTPBadRequest")
+    validator = _validator(schema, legacy)
+    if (found := validator.first_error(value)) is not None:
+        found = _closest(found)
+        text = message(found, query=query, brief=brief, is_secret=validator.involves_secret(found))
+        raise ApiError(400, text, kind="HTTPBadRequest")
 
 
 def _closest(error: ValidationError) -> ValidationError:
@@ -179,16 +186,16 @@ def _closest(error: ValidationError) -> ValidationError:
     return error
 
 
-def message(error: Any, *, query: bool = False, brief: bool = False) -> str:
-    """OpenStack's wording: which field, its value, what is wrong."""
-    path = list(error.absolute_path)
+def message(error: Any, *, query: bool = False, brief: bool = False, is_secret: bool = False) -> str:
+    """OpenStack's wording: which field, its value unless it is secret, what is wrong."""
+    path, problem = list(error.absolute_path), _without_value(error) if is_secret else error.message
     if not path:
-        return f"Invalid input. {_shortened(error.message)}"
+        return f"Invalid input. {_shortened(problem)}"
     known = [at for at, part in enumerate(path) if isinstance(part, str) and not isinstance(part, keywords.Chosen)]
     shown = path[known[-1] :] if brief and known else path
     where = f"query parameters {path[0]}" if query else "field/attribute " + ".".join(str(part) for part in shown)
-    if error.validator in ("additionalProperties", "required", "minProperties", "maxProperties"):
-        return f"Invalid input for {where}. {_shortened(error.message)}"
+    if is_secret or error.validator in ("additionalProperties", "required", "minProperties", "maxProperties"):
+        return f"Invalid input for {where}. {_shortened(problem)}"
     what = error.message
     if "missing" in error.schema:
         what = f"nova0 does not support {error.schema['missing']} yet"
@@ -200,6 +207,17 @@ def message(error: Any, *, query: bool = False, brief: bool = False) -> str:
         what = f"{error.instance[:400]!r} is too long"  # Nova's words to the letter, which novaclient's tests compare
     value = error.instance if isinstance(error.instance, str) else keywords.shown(error.instance)
     return f"Invalid input for {where}. Value: {_shortened(value)}. {_shortened(what)}"
+
+
+def _without_value(error: Any) -> str:
+    """Describe an error without quoting the invalid value."""
+    if error.validator in ("additionalProperties", "required"):  # These messages contain only the names of fields.
+        return str(error.message)
+    if error.validator in ("type", "enum", "pattern", "maxLength", "maxItems", "maxProperties"):
+        return "The value" + str(error.message).removeprefix(keywords.shown(error.instance))
+    if error.validator in ("anyOf", "oneOf"):
+        return "The value is not valid under any of the given schemas"
+    return f"The value violates {error.validator}: {error.validator_value!r}"
 
 
 def _shortened(text: str, most: int = 400) -> str:

@@ -11,6 +11,7 @@ import msgspec
 from nova0.controller.api.cells import responses
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import Route
+from nova0.controller.api.sessions import Access
 from nova0.controller.cells import paths, topology
 from nova0.controller.cells.parent.actions import RemoteAction
 from nova0.controller.cells.parent.client import CellUnreachable
@@ -80,7 +81,8 @@ def _console_answer(request: Request, server: InstanceRow) -> Answer:
     """Return a console URL of this cloud, now that the cell has confirmed that the console exists."""
     key = "remote_console" if "remote_console" in request.body else "console"
     wanted = request.body.get(key, request.body)
-    return Answer({key: wanted | {"url": consoles.new_url(request.services, server.uuid, wanted["type"])}})
+    url = consoles.new_url(request.services, server.uuid, wanted["type"], Access.of(request).encoded())
+    return Answer({key: wanted | {"url": url}})
 
 
 def _snapshot_answer(request: Request, action: RemoteAction, answer: Answer) -> Answer:

@@ -6,6 +6,7 @@ from typing import Any
 
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
+from nova0.controller.api.sessions import Access
 from nova0.controller.compute.consoles import access, tokens
 from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.formats import validation as v
@@ -39,7 +40,7 @@ def _of_type(*types: str) -> dict[str, Any]:
 def create(request: Request, server_id: str) -> dict[str, Any]:
     """novnc and serial; the other types are 400, as where Nova has them switched off."""
     protocol, wanted = request.body["remote_console"]["protocol"], request.body["remote_console"]["type"]
-    url = access.address(request.services, server_id, request.context, protocol, wanted)
+    url = access.address(request.services, server_id, request.context, protocol, wanted, Access.of(request).encoded())
     return {"remote_console": {"protocol": protocol, "type": wanted, "url": url}}
 
 
@@ -85,8 +86,9 @@ def spice(request: Request, server_id: str) -> dict[str, Any]:
 
 
 def _console(request: Request, server_id: str, protocol: str) -> dict[str, Any]:
-    url = access.address(request.services, server_id, request.context, protocol, request.body["type"])
-    return {"console": {"type": request.body["type"], "url": url}}
+    wanted = request.body["type"]
+    url = access.address(request.services, server_id, request.context, protocol, wanted, Access.of(request).encoded())
+    return {"console": {"type": wanted, "url": url}}
 
 
 @route("GET", "/os-console-auth-tokens/<console_token>", needs="admin", returns={"console": object})

@@ -18,7 +18,8 @@ _FIELDS = {
     "type": {"enum": list(PRESETS)},
     "ca_certificate": {"type": "string", "maxLength": 65536},
     "plain_text": {"type": "boolean"},
-    **dict.fromkeys(("bind_dn", "password", "user_base_dn", "group_base_dn", "user_filter", "group_filter"), _TEXT),
+    "password": v.secret(_TEXT),
+    **dict.fromkeys(("bind_dn", "user_base_dn", "group_base_dn", "user_filter", "group_filter"), _TEXT),
     **dict.fromkeys(("id_attribute", "name_attribute", "email_attribute", "group_name_attribute"), _ATTRIBUTE),
 }
 

@@ -28,7 +28,7 @@ _KEYSTONE_PATH = "/OS-FEDERATION/identity_providers/<provider_id>/protocols/<pro
 _NAMES = {"type": "array", "maxItems": 32, "items": v.NAME}
 _AUTH_METHODS = ["auto", "client_secret_basic", "client_secret_post"]
 _SETTINGS = dict.fromkeys(("issuer", "client_id", "groups_claim", "name_claim", "label"), v.NAME) | {
-    "client_secret": v.LONG_TEXT,
+    "client_secret": v.secret(v.LONG_TEXT),
     "ca": {"type": "string", "maxLength": 65536},
     "auth_method": {"enum": _AUTH_METHODS},
     "device_auth_method": {"enum": [*_AUTH_METHODS, "none"]},
@@ -36,8 +36,8 @@ _SETTINGS = dict.fromkeys(("issuer", "client_id", "groups_claim", "name_claim", 
     "scopes": _NAMES,
     "audiences": _NAMES,
 }
-_RESPONSE = dict.fromkeys(("code", "state", "iss", "error", "error_description"), v.LONG_TEXT)
-_FLOW = {"flow": {"type": "string", "maxLength": 8192}}
+_RESPONSE = {"code": v.secret(v.LONG_TEXT)} | dict.fromkeys(("state", "iss", "error", "error_description"), v.LONG_TEXT)
+_FLOW = {"flow": v.secret({"type": "string", "maxLength": 8192})}
 _FINISH = v.obj(_FLOW | {"response": v.obj(_RESPONSE)}, ["flow", "response"])
 _NO_STORE = {"Cache-Control": "no-store"}
 _TOKEN = {201: {"token": dict}}

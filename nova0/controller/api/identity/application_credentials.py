@@ -24,7 +24,7 @@ _CREATE = v.wrapped(
     {
         "name": v.NAME | {"pattern": v.VISIBLE},
         "description": DESCRIPTION,
-        "secret": {"type": ["string", "null"], "maxLength": passwords.MOST_LENGTH},
+        "secret": v.secret({"type": ["string", "null"], "maxLength": passwords.MOST_LENGTH}),
         "expires_at": {"anyOf": [{"enum": ["", None]}, v.TIME]},
         "roles": ROLES | {"type": ["array", "null"]},
         "system": v.missing("application credentials for the system scope", ""),

@@ -24,9 +24,9 @@ from nova0.controller.identity.service.domains import find as find_domain
 _TEXT = {"type": "string", "minLength": 1, "maxLength": 4096}
 _ID_OR_NAME = {"id": v.LONG_TEXT, "name": v.LONG_TEXT}  # An empty value counts as not given.
 _REF = v.obj(_ID_OR_NAME, extra=True)
-_PASSWORD = {"type": "string", "maxLength": JSON_MOST_BYTES}  # too long a one is a wrong one, and looks like it
+_PASSWORD = v.secret({"type": "string", "maxLength": JSON_MOST_BYTES})  # An overlong password is a wrong one.
 _USER = v.obj(_ID_OR_NAME | {"password": _PASSWORD, "domain": _REF}, extra=True)
-_WITH_PASSCODE = v.obj(_ID_OR_NAME | {"passcode": _TEXT, "domain": _REF}, ["passcode"], extra=True)
+_WITH_PASSCODE = v.obj(_ID_OR_NAME | {"passcode": v.secret(_TEXT), "domain": _REF}, ["passcode"], extra=True)
 _UNBUILT = ["external", "kerberos", "mapped", "oauth1", "openid", "saml2"]
 _RECEIPT = "Openstack-Auth-Receipt"
 _AUTH = v.obj(
@@ -44,9 +44,9 @@ _AUTH = v.obj(
                         },
                         "password": v.obj({"user": _USER}, ["user"], extra=True),
                         "totp": v.obj({"user": _WITH_PASSCODE}, ["user"], extra=True),
-                        "token": v.obj({"id": _TEXT}, ["id"], extra=True),
+                        "token": v.obj({"id": v.secret(_TEXT)}, ["id"], extra=True),
                         "application_credential": v.obj(
-                            _ID_OR_NAME | {"secret": _TEXT, "user": _USER}, ["secret"], extra=True
+                            _ID_OR_NAME | {"secret": v.secret(_TEXT), "user": _USER}, ["secret"], extra=True
                         ),
                     },
                     ["methods"],

@@ -20,12 +20,12 @@ _FIELDS = {
     "user_id": v.NAME,
     "project_id": REFERENCE,
     "type": v.NAME,
-    "blob": {"type": "string", "maxLength": 8192},
+    "blob": v.secret({"type": "string", "maxLength": 8192}),
 }
 _CREATE = v.wrapped("credential", _FIELDS, ["user_id", "type", "blob"], extra=True)
 _UPDATE = v.wrapped("credential", _FIELDS, extra=True)
-_TEXTS = v.or_null(v.mapping(v.LONG_TEXT))
-_SIGNED = {"access": v.NAME, "signature": v.NAME}
+_TEXTS = v.secret(v.or_null(v.mapping(v.LONG_TEXT)))
+_SIGNED = {"access": v.NAME, "signature": v.secret(v.NAME)}
 _REQUEST = {
     "host": v.TEXT,
     "verb": v.TEXT,
@@ -35,7 +35,7 @@ _REQUEST = {
     "body_hash": v.or_null(v.TEXT),
 }
 _EC2_TOKEN = v.wrapped("credentials", _SIGNED | _REQUEST, list(_SIGNED), extra=True)
-_S3_TOKEN = v.wrapped("credentials", _SIGNED | {"token": v.LONG_TEXT}, [*_SIGNED, "token"], extra=True)
+_S3_TOKEN = v.wrapped("credentials", _SIGNED | {"token": v.secret(v.LONG_TEXT)}, [*_SIGNED, "token"], extra=True)
 _CREDENTIAL_RESPONSE = {"credential": {"blob": object, "links": {"self": str}}}
 _LINKS_RESPONSE = {"links": {"self": object, "previous": None, "next": object}}
 _CREATE_EC2_RESPONSE = {

@@ -40,7 +40,7 @@ _OPTIONS = v.obj(
         "multi_factor_auth_rules": {"type": ["array", "null"], "maxItems": 16, "items": _METHODS},
     }
 )
-_PASSWORD = {"type": "string", "minLength": 1, "maxLength": passwords.MOST_LENGTH}
+_PASSWORD = v.secret({"type": "string", "minLength": 1, "maxLength": passwords.MOST_LENGTH})
 _FIELDS = {
     "name": v.NAME | {"pattern": v.VISIBLE},
     "domain_id": REFERENCE,
@@ -48,7 +48,7 @@ _FIELDS = {
     "email": {"type": ["string", "null"], "maxLength": 255},
     "enabled": {"type": "boolean"},
     "default_project_id": REFERENCE,
-    "password": {"oneOf": [_PASSWORD, {"enum": ["", None]}]},
+    "password": v.secret({"oneOf": [_PASSWORD, {"enum": ["", None]}]}),
     "options": _OPTIONS,
     "federated": v.missing("linking a user to an identity provider", []),
     "password_expires_at": v.or_null(v.TEXT),

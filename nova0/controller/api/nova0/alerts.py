@@ -11,12 +11,11 @@ from nova0.controller.api.compute.views.times import seconds_z
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.base_table import now
-from nova0.controller.errors import BadRequest
 from nova0.controller.formats import validation as v
 
 MAX_URL_LENGTH = 2048
 _NEW = {
-    "url": {"type": "string", "maxLength": 1 << 20},  # The handler has the real limit: a schema's error quotes the URL.
+    "url": v.secret({"type": "string", "maxLength": MAX_URL_LENGTH}),
     "name": {"type": "string", "maxLength": 64, "pattern": "[A-Za-z0-9][A-Za-z0-9._-]*"},
     "heartbeat_s": {"type": "integer", "minimum": 10, "maximum": 86_400},
 }
@@ -41,10 +40,7 @@ def index(request: Request) -> dict[str, Any]:
 )
 def add(request: Request) -> dict[str, Any]:
     """Add a webhook or an Apprise URL. With `heartbeat_s`, the URL is requested at that interval instead."""
-    values = request.body["alert_destination"]
-    if len(values["url"]) > MAX_URL_LENGTH:
-        raise BadRequest(f"url: it can have at most {MAX_URL_LENGTH} characters.")
-    return {"alert_destination": _view(service.add(request, **values), {})}
+    return {"alert_destination": _view(service.add(request, **request.body["alert_destination"]), {})}
 
 
 @route("GET", "/alert-destinations/<name>", needs="admin", returns=_ONE)

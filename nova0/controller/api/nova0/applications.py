@@ -19,13 +19,13 @@ from nova0.system.threads import offload_for
 
 PATH = "/servers/<server_id>/application"
 _FLAG = {"type": "boolean"}
-_VALUE = {"type": "string", "maxLength": user_data.MAX_BYTES}
+_VALUE = v.secret({"type": "string", "maxLength": user_data.MAX_BYTES})
 _SETTINGS = {
     "env": v.mapping(v.or_null(_VALUE), v.NAME),
     "command": {"type": "array", "maxItems": 1024, "items": _VALUE},
     "restart": {"enum": ["no", "on-failure", "always"]},
 }
-_REGISTRY = {"reference": v.NAME, "username": v.TEXT, "password": {"type": "string", "maxLength": 8192}}
+_REGISTRY = {"reference": v.NAME, "username": v.TEXT, "password": v.secret({"type": "string", "maxLength": 8192})}
 _UPDATE = {
     "server_id": v.UUID,
     "image_id": v.UUID,
@@ -34,7 +34,7 @@ _UPDATE = {
     "roll_back": _FLAG,
     "watch_s": {"type": "integer", "minimum": 1, "maximum": oci.MAX_WATCH_S},
 }
-_FILE = v.obj({"env_file": {"type": "string", "maxLength": env_file.MAX_FILE_BYTES * 4 // 3}}, ["env_file"])
+_FILE = v.obj({"env_file": v.secret({"type": "string", "maxLength": env_file.MAX_FILE_BYTES * 4 // 3})}, ["env_file"])
 
 
 @route("GET", PATH, needs="reader", also=(409,), returns={"application": object})
@@ -43,7 +43,7 @@ def show(request: Request, server_id: str) -> dict[str, Any]:
     return {"application": service.get(request, server_id)._asdict()}
 
 
-@route("GET", PATH + "/secrets", needs="member", also=(409,), returns={"application": object})
+@route("GET", PATH + "/secrets", needs="member", sensitive=("secrets",), also=(409,), returns={"application": object})
 def show_with_secrets(request: Request, server_id: str) -> dict[str, Any]:
     return {"application": service.get_with_secrets(request, server_id)._asdict()}
 

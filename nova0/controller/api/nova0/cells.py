@@ -17,7 +17,7 @@ from nova0.objects.cell import NAME_PATTERN, Site
 _WEIGHT = {"type": "number", "minimum": -1_000_000, "maximum": 1_000_000}
 _NEW = {
     "name": {"type": "string", "maxLength": 31, "pattern": NAME_PATTERN},
-    "token": {"type": "string", "maxLength": 32_768},
+    "token": v.secret({"type": "string", "maxLength": 32_768}),
     "url": v.TEXT,
     "weight_offset": _WEIGHT,
 }

@@ -15,8 +15,8 @@ from nova0.system.threads import offload_for
 
 _BODY = v.obj(
     {
-        "text": {"type": "string", "maxLength": 65_535},
-        "file": {"type": "string", "maxLength": 110_000},
+        "text": v.secret({"type": "string", "maxLength": 65_535}),
+        "file": v.secret({"type": "string", "maxLength": 110_000}),
         "user_column": {"type": "string", "maxLength": 255},
     },
     [],

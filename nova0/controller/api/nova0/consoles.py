@@ -3,27 +3,22 @@
 from __future__ import annotations
 
 import logging
-from typing import Any
-
-import gevent
 
 from nova0.config import CONF
 from nova0.controller.api.http import connections
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
+from nova0.controller.api.sessions import Access, Session
 from nova0.controller.compute.consoles import access, tokens
 from nova0.controller.db.base_table import now
 from nova0.controller.errors import ApiError, Forbidden, Unimplemented
 from nova0.controller.formats import validation as v
-from nova0.relay import relay
 
 LOG = logging.getLogger(__name__)
 
-UNUSED_S = 10.0
-
 
 @route(
-    "GET", "/console/websocket", needs="public", success=101, raw=True, query={"token": v.TEXT},
+    "GET", "/console/websocket", needs="public", success=101, raw=True, query={"token": v.secret(v.TEXT)},
     also=(401, 403, 409, 426, 429, 501, 507), returns=None,
 )  # fmt: skip
 def open_console(request: Request) -> Answer:
@@ -61,24 +56,19 @@ def _take_over(request: Request) -> None:
         if request.store.read(lambda: tokens.find(given)):  # strangers have only the access log's few lines
             LOG.info("rejected a console request from origin %.100r, which is not in console.allowed_origins", origin)
         raise Forbidden("Origin: this origin is not allowed to open consoles. See the option console.allowed_origins.")
-    guest, token = access.connect(request.services, given, connection.address)
+    services = request.services
+    guest, token = access.connect(
+        services, given, connection.address, lambda text, server_id: Access.decoded(text).check(services, server_id)
+    )
     connection.known = True
     LOG.info("%s opens the %s console of server %s", connection.address, token.kind, token.server_id)
-    unused = gevent.spawn_later(UNUSED_S, guest.close)  # should the client be gone before it has its answer
-
-    def carry(socket: Any, rfile: Any) -> None:
-        unused.kill()
-        left_s = max(token.expires_at - now(), 0.001) if CONF.consoleauth.enforce_session_timeout else None
-        try:
-            socket.settimeout(None)
-            with gevent.Timeout(left_s, TimeoutError("the console's token has expired")):
-                relay(guest, websocket.for_console(socket, rfile.read1))
-        except Exception as error:  # noqa: BLE001 - both sides know
-            LOG.info("a %s console of server %s has ended: %.200r", token.kind, token.server_id, str(error))
-        finally:
-            guest.close()
-
-    request.environ["nova0.takeover"] = carry
+    Session(
+        guest=guest,
+        server_id=token.server_id,
+        kind=f"{token.kind} console",
+        access=Access.decoded(token.access) if token.access else None,
+        timeout_s=max(token.expires_at - now(), 0.001) if CONF.consoleauth.enforce_session_timeout else None,
+    ).take_over(request, websocket.for_console)
 
 
 @route("GET", "/servers/<server_id>/screenshot", needs="member", gives="image/png", also=(409, 429, 501))

@@ -15,7 +15,7 @@ _CHECKSUM = {"type": "string", "maxLength": 128, "pattern": "([a-fA-F0-9]{64}){1
 _IMPORT = v.obj(
     {
         "image_id": v.NAME,
-        "uri": {"type": "string", "minLength": 1, "maxLength": download.URL_MOST},
+        "uri": v.secret({"type": "string", "minLength": 1, "maxLength": download.URL_MOST}),
         "checksums": {"type": "array", "maxItems": 2, "items": _CHECKSUM},
         "detect_format": {"type": "boolean"},
         "delete_on_failure": {"type": "boolean"},
@@ -89,7 +89,7 @@ def import_distribution(request: Request) -> dict[str, Any]:
     success=202,
     also=(413, 503),
     body=v.obj(
-        {"reference": v.NAME, "username": v.TEXT, "password": {"type": "string", "maxLength": 8192}}, ["reference"]
+        {"reference": v.NAME, "username": v.TEXT, "password": v.secret({"type": "string", "maxLength": 8192})}, ["reference"]
     ),
     returns={"image_id": str, "operation": OPERATION},
 )

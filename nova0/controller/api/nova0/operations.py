@@ -27,7 +27,7 @@ _STUDENT = {
     "project": v.NAME,
     "role": {"enum": list(class_list.ROLES)},
     "email": v.TEXT,
-    "password": v.TEXT,
+    "password": v.secret(v.TEXT),
     "expires": v.or_null(v.TEXT),
     "quotas": v.obj({name: {"type": "integer", "minimum": -1, "maximum": 2**31 - 1} for name in QUOTAS}),
 }

@@ -17,7 +17,7 @@ _VALUE = {
         {"type": "array", "maxItems": 128, "items": v.LONG_TEXT},
     ]
 }
-_OPTIONS = v.mapping(_VALUE, v.KEY | {"pattern": "[a-z][a-z0-9-]*"})
+_OPTIONS = v.mapping(v.secret(_VALUE), v.KEY | {"pattern": "[a-z][a-z0-9-]*"})
 _NEW = v.wrapped("profile", {"name": v.TITLE, "options": _OPTIONS}, ["name", "options"])
 _PROFILE = {"id": str, "name": str, "options": object, "created_at": str}
 

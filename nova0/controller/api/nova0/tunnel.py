@@ -2,29 +2,23 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
-from typing import Any
-
-import gevent
 
 from nova0.controller import errors
 from nova0.controller.api.request import Answer, Request
 from nova0.controller.api.resource import route
+from nova0.controller.api.sessions import Access, Session
 from nova0.controller.compute.consoles import access
 from nova0.controller.compute.service import tunnels as service
 from nova0.controller.errors import ApiError
 from nova0.controller.numbers import whole
-from nova0.relay import End, relay
-
-log = logging.getLogger(__name__)
-
-UNUSED_S = 10.0
+from nova0.relay import End
 
 
 @route(
-    "GET", "/tunnel/<server_id>/<port>", needs="member", success=101, raw=True, also=(409, 426, 501, 502), returns=None
-)
+    "GET", "/tunnel/<server_id>/<port>", needs="member", success=101, raw=True, also=(409, 426, 501, 502),
+    sensitive=("tunnel",), returns=None,
+)  # fmt: skip
 def open_tunnel(request: Request, server_id: str, port: str) -> Answer:
     """101 and a WebSocket; 400 no port, 404 no such server, 409 it runs on no host, 426 without the upgrade, 502 no
     answer."""
@@ -34,7 +28,10 @@ def open_tunnel(request: Request, server_id: str, port: str) -> Answer:
     return _upgrade(request, server_id, lambda: service.connect(request, server_id, number))
 
 
-@route("GET", "/exec/<server_id>", needs="member", success=101, raw=True, also=(409, 426, 429, 501), returns=None)
+@route(
+    "GET", "/exec/<server_id>", needs="member", success=101, raw=True, also=(409, 426, 429, 501),
+    sensitive=("exec",), returns=None,
+)  # fmt: skip
 def open_exec(request: Request, server_id: str) -> Answer:
     """Run a program in a container. The WebSocket carries the frames of nova0.exec_protocol."""
     return _upgrade(request, server_id, lambda: access.execute(request.services, server_id, request.context))
@@ -49,7 +46,7 @@ def check_shell(request: Request, server_id: str) -> None:
 @route("POST", "/servers/<server_id>/shell", needs="member", also=(409, 501), returns={"url": str})
 def create_shell(request: Request, server_id: str) -> dict[str, str]:
     """Return a console URL whose WebSocket carries the same frames as that of /exec."""
-    return {"url": access.shell_address(request.services, server_id, request.context)}
+    return {"url": access.shell_address(request.services, server_id, request.context, Access.of(request).encoded())}
 
 
 def _upgrade(request: Request, server_id: str, connect: Callable[[], End]) -> Answer:
@@ -69,17 +66,6 @@ def _upgrade(request: Request, server_id: str, connect: Callable[[], End]) -> An
             "This web server does not support tunnels to servers: connect directly to the controller's API port."
         )
 
-    guest = connect()
-    unused = gevent.spawn_later(UNUSED_S, guest.close)  # should the client be gone before it has its answer
-
-    def carry(socket: Any, rfile: Any) -> None:
-        """Until both have ended or one is gone."""
-        unused.kill()
-        socket.settimeout(None)
-        try:
-            relay(websocket.accepted(socket, rfile.read1), guest)
-        except Exception as error:  # noqa: BLE001 - both sides were told
-            log.info("a tunnel to server %s failed: %s", server_id, error)
-
-    request.environ["nova0.takeover"] = carry
+    session = Session(access=Access.of(request), guest=connect(), server_id=server_id, kind="tunnel")
+    session.take_over(request, websocket.accepted)
     return Answer(None, headers=headers)

@@ -34,7 +34,7 @@ _CREATE = v.obj(
         **_TRANSPORT_KEYS,
         "expiration": v.or_null(v.TIME),
         # No body can exceed this length, so no validation error repeats a payload.
-        "payload": {"type": ["string", "null"], "maxLength": bodies.JSON_MOST_BYTES},
+        "payload": v.secret({"type": ["string", "null"], "maxLength": bodies.JSON_MOST_BYTES}),
         "payload_content_type": v.or_null(v.TEXT),
         "payload_content_encoding": v.or_null(v.TEXT),
     }
@@ -82,7 +82,7 @@ def upload(request: Request, id: str) -> None:
     service.set_payload(request, id, _decoded(data, content_type, request.header("Content-Encoding") or ""))
 
 
-@route("GET", "/secrets/<id>/payload", needs="member", gives="*/*", query=_TRANSPORT_KEYS)
+@route("GET", "/secrets/<id>/payload", needs="member", sensitive=("payload", "secrets"), gives="*/*", query=_TRANSPORT_KEYS)
 def payload(request: Request, id: str) -> Answer:
     data, stored = service.payload_of(request, id)
     for accepted in _accepted(request):

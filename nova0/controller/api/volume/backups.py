@@ -22,7 +22,7 @@ _CREATE = {
 }
 _UPDATE = {"3.9": v.wrapped("backup", _NAMES), "3.43": v.wrapped("backup", _NAMES | _METADATA)}
 _RESTORE = v.obj({"restore": v.or_null(v.obj({"name": values.TEXT, "volume_id": v.or_null(v.UUID)}))}, ["restore"])
-_RECORD = {"backup_service": v.TEXT, "backup_url": {"type": "string", "maxLength": 4096}}
+_RECORD = {"backup_service": v.TEXT, "backup_url": v.secret({"type": "string", "maxLength": 4096})}
 _EXPORT_RECORD_RESPONSE = {"backup-record": {"backup_service": object, "backup_url": object}}
 
 
@@ -85,7 +85,7 @@ def reset_status(request: Request, backup_id: str) -> None:
     service.reset_status(request, backup_id, request.body["status"])
 
 
-@route("GET", f"{_ONE}/export_record", needs="admin", returns=_EXPORT_RECORD_RESPONSE)
+@route("GET", f"{_ONE}/export_record", needs="admin", sensitive=("export_record",), returns=_EXPORT_RECORD_RESPONSE)
 def export_record(request: Request, backup_id: str) -> dict[str, Any]:
     text = request.store.read(lambda: records.export(backups.get(backup_id, request.context)))
     return {"backup-record": {"backup_service": records.SERVICE, "backup_url": text}}

@@ -116,7 +116,13 @@ def authenticate(store: Store, token: str, path: str) -> Identity:
     found = _TOKEN.fullmatch(token.removeprefix(TOKEN_PREFIX))
     if found is None or not (path.startswith(f"{UPLINK}/") or (found[2] and path.startswith(_MEMBER_PATHS))):
         raise TokenInvalid("a parent's credential is not valid for this request")
-    return store.read(lambda: _identity(*found.groups(), path=path))
+    return store.read(lambda: look_up(*holder_of(token)))
+
+
+def holder_of(token: str) -> tuple[str, str, str]:
+    """Return the arguments of `look_up` for a well-formed credential of a parent."""
+    secret, project_id, user_id, *_ = *token.strip().removeprefix(TOKEN_PREFIX).split(":"), "", ""
+    return _digest(secret), project_id, user_id
 
 
 def require_parent(caller: Caller) -> str:
@@ -126,12 +132,13 @@ def require_parent(caller: Caller) -> str:
     return caller.who.user_domain[0]
 
 
-def _identity(secret: str, project_id: str | None, user_id: str | None, *, path: str) -> Identity:
+def look_up(secret_digest: str, project_id: str, user_id: str) -> Identity:
+    """In a transaction, return the identity of the parent or of its user. Raise TokenInvalid or Forbidden."""
     parent = topology.parent()
     claims = Claims(user_id="", methods=[PARENT_METHOD], scope="", scope_id="", issued_at=0, expires_at=0, audit_ids=[])
-    if parent is None or not hmac.compare_digest(parent.secret_digest, _digest(secret)):
+    if parent is None or not hmac.compare_digest(parent.secret_digest, secret_digest):
         raise TokenInvalid("the link was revoked")
-    if project_id is None or user_id is None:
+    if not project_id:
         return Identity(claims=claims, user_id="", user_name="", user_domain=(parent.id, ""))
     project, domain = ProjectRow.one("id", project_id), DomainRow.one("id", parent.id)
     if project is None or project.domain_id != parent.id or UserRow.one("id", user_id):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from urllib.parse import quote, urljoin, urlsplit
 
@@ -97,8 +97,8 @@ declare(
 )
 
 
-def address(services: Services, uuid: str, context: RequestContext, protocol: str, wanted: str) -> str:
-    """Of a console of that type, with a new token. ApiError 400, 404, 409, 429, 501, 503."""
+def address(services: Services, uuid: str, context: RequestContext, protocol: str, wanted: str, access: str) -> str:
+    """Return a console URL with a new token, which keeps `access`. Raise ApiError 400, 404, 409, 429, 501 or 503."""
     row = services.store.read(lambda: _ready(uuid, context))
     kind = _kind(wanted)
     if protocol != kind:
@@ -108,20 +108,31 @@ def address(services: Services, uuid: str, context: RequestContext, protocol: st
     with _asking(row, context.is_admin) as host:
         if kind not in services.guests.console_kinds(host, uuid):
             raise BadRequest(f"Unavailable console type {wanted}: this server was created without one.")
-    return _url(services, services.store.write(lambda: _add_token(uuid, context, kind)), kind)
+    return _url(services, services.store.write(lambda: _add_token(uuid, context, kind, access)), kind)
 
 
-def _add_token(uuid: str, context: RequestContext, kind: ConsoleKind) -> str:
+def _add_token(uuid: str, context: RequestContext, kind: ConsoleKind, access: str) -> str:
     row = _ready(uuid, context)
-    if kind is ConsoleKind.EXEC or oci.is_oci(row.spec.image_properties):  # Such a console is a shell without a login.
+    if _is_shell(row, kind):
+        _refuse_if_locked(row, context)
         instance_actions.record_action(EXEC_ACTION, row.uuid, context, finished=True)
-    return tokens.add(row.uuid, kind)
+    return tokens.add(row.uuid, kind, access)
 
 
-def new_url(services: Services, uuid: str, wanted: str) -> str:
+def _is_shell(row: InstanceRow, kind: str) -> bool:
+    """Return whether a console of this kind gives root access without a key or a password."""
+    return kind == ConsoleKind.EXEC or oci.is_oci(row.spec.image_properties)
+
+
+def _refuse_if_locked(row: InstanceRow, context: RequestContext) -> None:
+    if row.locked_by and not context.is_admin:
+        raise Conflict(f"Instance {row.uuid} is locked. Unlock it to open a shell, run a program or copy files.")
+
+
+def new_url(services: Services, uuid: str, wanted: str, access: str) -> str:
     """Return a console URL with a new token for a server in a cell. The caller must have authorized the request."""
     kind = _kind(wanted)
-    return _url(services, services.store.write(lambda: tokens.add(uuid, kind)), kind)
+    return _url(services, services.store.write(lambda: tokens.add(uuid, kind, access)), kind)
 
 
 def _kind(wanted: str) -> ConsoleKind:
@@ -139,9 +150,24 @@ def _url(services: Services, token: str, kind: ConsoleKind) -> str:
     return f"{page}?path={quote(f'{path}?token={token}', safe='')}"
 
 
-def connect(services: Services, token: str, client: str) -> tuple[End, tokens.ConsoleTokenRow]:
-    """The guest's end of a new session. ApiError 401, 403, 404, 409, 429, 501, 503."""
-    row, server = services.store.read(lambda: tokens.check(token, client))  # a stranger has nothing written
+def connect(
+    services: Services, token: str, client: str, authorize: Callable[[str, str], RequestContext]
+) -> tuple[End, tokens.ConsoleTokenRow]:
+    """Return the guest's end of a new session. Raise ApiError 401, 403, 404, 409, 429, 501 or 503.
+
+    `authorize` receives the token's `access` and the server's ID in a transaction, and returns the user's context.
+    """
+
+    def checked() -> tuple[tokens.ConsoleTokenRow, InstanceRow]:
+        row, server = tokens.check(token, client)
+        context = authorize(row.access, server.uuid) if row.access else None
+        if _is_shell(server, row.kind):
+            if context is None:
+                raise ApiError(401, "The console URL was issued before an upgrade. Request a new one.")
+            _refuse_if_locked(server, context)
+        return row, server
+
+    row, server = services.store.read(checked)  # a stranger has nothing written
     kind = ConsoleKind(row.kind)
     if not _is_enabled(kind):
         raise Unimplemented(f"Unavailable console type {TYPES.get(kind, kind)}.")
@@ -160,10 +186,12 @@ def check_executable(services: Services, uuid: str, context: RequestContext) -> 
     if services.store.read(lambda: instances.get(uuid, context, in_cell=True).cell):
         raise Unimplemented(_NO_EXEC_IN_CELL)
     row = services.store.read(lambda: _ready(uuid, context))
-    if oci.is_oci(row.spec.image_properties):
-        return row
-    if vm_mode(row.spec.image_properties) != CONTAINER:
+    is_oci = oci.is_oci(row.spec.image_properties)
+    if not is_oci and vm_mode(row.spec.image_properties) != CONTAINER:
         raise Conflict(f"Instance {uuid} is not a container. Use SSH.")
+    _refuse_if_locked(row, context)
+    if is_oci:
+        return row
     if not _is_enabled(ConsoleKind.EXEC):
         raise Unimplemented("Shells in system containers are disabled in this cloud (serial_console.enabled). Use SSH.")
     with _asking(row, context.is_admin) as host:
@@ -184,10 +212,11 @@ def execute(services: Services, uuid: str, context: RequestContext) -> End:
     return _Guest(end, uuid, has_input_timeout=False)  # A program may read its input much later.
 
 
-def shell_address(services: Services, uuid: str, context: RequestContext) -> str:
+def shell_address(services: Services, uuid: str, context: RequestContext, access: str) -> str:
     """Return a console URL for a session like that of `execute`, because browsers cannot send a header."""
     check_executable(services, uuid, context)
-    return _url(services, services.store.write(lambda: _add_token(uuid, context, ConsoleKind.EXEC)), ConsoleKind.EXEC)
+    token = services.store.write(lambda: _add_token(uuid, context, ConsoleKind.EXEC, access))
+    return _url(services, token, ConsoleKind.EXEC)
 
 
 def screenshot(services: Services, uuid: str, context: RequestContext) -> bytes:

@@ -6,7 +6,7 @@ import hashlib
 import uuid
 
 from oslo_config import cfg
-from peewee import CharField, FloatField
+from peewee import CharField, FloatField, TextField
 
 from nova0.config import CONF, declare
 from nova0.controller.db.base_table import Table, now
@@ -45,18 +45,19 @@ class ConsoleTokenRow(Table):
     kind = CharField()
     client = CharField(default="")
     expires_at = FloatField(index=True)
+    access = TextField(null=True)  # It says who requested the token: see `Access` in api/sessions.py.
 
     class Meta:
         table_name = "console_token"
 
 
-def add(server_id: str, kind: ConsoleKind) -> str:
+def add(server_id: str, kind: ConsoleKind, access: str) -> str:
     """A new token. Those that have expired are removed on the way."""
     ConsoleTokenRow.delete().where(ConsoleTokenRow.expires_at <= now()).execute()
     for row in ConsoleTokenRow.where("server_id = ? ORDER BY expires_at DESC", server_id)[PER_SERVER_MOST - 1 :]:
         row.delete_instance()
     token, expires_at = str(uuid.uuid4()), now() + CONF.consoleauth.token_ttl
-    ConsoleTokenRow.create(digest=_digest(token), server_id=server_id, kind=str(kind), expires_at=expires_at)
+    ConsoleTokenRow.create(digest=_digest(token), server_id=server_id, kind=str(kind), expires_at=expires_at, access=access)
     return token
 
 

@@ -81,7 +81,7 @@ _DEVICE = {
 _PERSONALITY = {
     "type": "array",
     "maxItems": MOST_PARTS,
-    "items": v.obj({"path": v.NAME, "contents": {"type": "string", "maxLength": 65535}}, ["path", "contents"]),
+    "items": v.obj({"path": v.NAME, "contents": v.secret({"type": "string", "maxLength": 65535})}, ["path", "contents"]),
 }
 
 
@@ -109,7 +109,7 @@ def _create(version: int) -> dict[str, Any]:
             "minimum": 0,
             "maximum": 2**63 - 1,
         },
-        "adminPass": {"type": "string", "maxLength": 255},
+        "adminPass": v.secret({"type": "string", "maxLength": 255}),
         "metadata": METADATA,
         "networks": _networks(version),
         "OS-DCF:diskConfig": DISK_CONFIG,
@@ -128,7 +128,7 @@ def _create(version: int) -> dict[str, Any]:
             "maxItems": MOST_PARTS,
             "items": v.obj({"name": v.NAME}, ["name"], extra=True),
         },
-        "user_data": {"type": ["string", "null"], "maxLength": 65535},
+        "user_data": v.secret({"type": ["string", "null"], "maxLength": 65535}),
         "os:scheduler_hints": HINTS,
     }
     required = ["name", "flavorRef"]

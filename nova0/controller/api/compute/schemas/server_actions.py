@@ -11,7 +11,7 @@ _BACKUP_FIELDS = {
     "rotation": {**server.COUNT, "minimum": 0},
     "metadata": server.METADATA,
 }
-_EVACUATE_FIELDS = {"host": v.NAME, "adminPass": v.TEXT}
+_EVACUATE_FIELDS = {"host": v.NAME, "adminPass": v.secret(v.TEXT)}
 EVACUATE = {
     "2.1": v.obj(_EVACUATE_FIELDS | {"onSharedStorage": v.BOOLEAN}, ["onSharedStorage"]),
     "2.14": v.obj(_EVACUATE_FIELDS),
@@ -33,14 +33,14 @@ REBOOT = {
     "required": ["type"],
     "additionalProperties": False,
 }
-RESCUE = v.or_null(v.obj({"adminPass": v.TEXT, "rescue_image_ref": v.NAME}))
+RESCUE = v.or_null(v.obj({"adminPass": v.secret(v.TEXT), "rescue_image_ref": v.NAME}))
 UNSHELVE = {
     "2.1": v.or_null(v.obj({})),
     "2.77": v.or_null(v.obj({"availability_zone": v.NAME}, ["availability_zone"])),
     "2.91": v.or_null(v.obj({"availability_zone": v.or_null(v.NAME), "host": v.NAME})),
 }
 BACKUP = v.obj(_BACKUP_FIELDS, ["name", "backup_type", "rotation"])
-CHANGE_PASSWORD = v.obj({"adminPass": v.NAME}, ["adminPass"])
+CHANGE_PASSWORD = v.obj({"adminPass": v.secret(v.NAME)}, ["adminPass"])
 MIGRATE = {"2.1": v.or_null(v.obj({})), "2.56": v.or_null(v.obj({"host": v.or_null(v.NAME)}))}
 RESIZE = v.obj({"flavorRef": server.FLAVOR_REF, "OS-DCF:diskConfig": server.DISK_CONFIG}, ["flavorRef"])
 SNAPSHOT = v.obj({"name": v.TITLE, "metadata": server.METADATA}, ["name"])

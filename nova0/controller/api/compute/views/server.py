@@ -25,7 +25,7 @@ from nova0.controller.hosts import privacy, zones
 from nova0.controller.servers import instances
 from nova0.controller.servers.instances import Address
 from nova0.controller.volume.servers import mappings
-from nova0.objects import states
+from nova0.objects import oci, states
 from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef
 from nova0.objects.server_spec import ServerSpec
@@ -152,7 +152,8 @@ def full(request: Request, row: InstanceRow, known: Gathered, *, one: bool = Fal
             view["OS-EXT-SRV-ATTR:kernel_id"] = properties.get("kernel_id", "")
             view["OS-EXT-SRV-ATTR:ramdisk_id"] = properties.get("ramdisk_id", "")
             view["OS-EXT-SRV-ATTR:root_device_name"] = spec.root_device_name
-            view["OS-EXT-SRV-ATTR:user_data"] = row.user_data
+            is_hidden = oci.is_oci(properties) and request.who.is_read_only  # It contains the container's variables.
+            view["OS-EXT-SRV-ATTR:user_data"] = None if is_hidden else row.user_data
         if request.at_least("2.16"):
             view["host_status"] = host_status(request, row.host, known.hosts)
     if request.at_least("2.90") or (admin and request.at_least("2.3")):

@@ -1,0 +1,1 @@
+ALTER TABLE "console_token" ADD COLUMN "access" TEXT;
