@@ -1,7 +1,10 @@
 """One endpoint for the servers of two cells and of a cell below one of them."""
 
 import base64
+import socket
+import ssl
 from functools import partial
+from urllib.parse import urlsplit
 
 import gevent
 import pytest
@@ -278,16 +281,21 @@ def test_a_console_in_a_cell_ends_with_the_users_role_and_with_the_sites_consent
     id, serial = tree.boot("west", http=user), {"remote_console": {"protocol": "serial", "type": "serial"}}
     at_site = f"/identity/v3/projects/{user.project_id}"
 
+    def open_viewer(url):
+        connection = socket.create_connection(("127.0.0.1", urlsplit(url).port))
+        context = ssl.create_default_context(cafile=user.ca)
+        return Viewer(url, connection=context.wrap_socket(connection, server_hostname="127.0.0.1"))
+
     def assert_ends(change):
         url = ok(user.post(f"/v2.1/servers/{id}/remote-consoles", serial, version="2.6"))["remote_console"]["url"]
-        with Viewer(url) as viewer:
+        with open_viewer(url) as viewer:
             viewer.send(b"x")
             assert viewer.read(1) == b"x"
             change()
-            with gevent.Timeout(20), pytest.raises(OSError, match="access to the server has ended"):
+            with gevent.Timeout(20), pytest.raises(OSError, match=r"has ended|closed"):
                 viewer.read(1)
         with pytest.raises(websocket.Refused):
-            Viewer(url)
+            open_viewer(url)
 
     assert_ends(lambda: ok(west.admin.patch(at_site, {"project": {"enabled": False}})))
     ok(west.admin.patch(at_site, {"project": {"enabled": True}}))

@@ -11,6 +11,7 @@ import pytest
 
 from tests import oci
 from tests.vm.mixed_lab import MixedLab
+from tests.vm.test_operations import RealCloud
 from tests.vm.test_three_hosts import NOVA0
 from tests.waiting import wait_until
 
@@ -140,3 +141,22 @@ def test_saved_images_run(lab, tmp_path):
         lab.do("image", "add", tmp_path / f"{name}.tar")
         lab.launch(tag, name)
         assert lab.shell(name, "id -un; cat index.html; ls /removed 2>/dev/null; true") == "web\nhello"
+
+
+@pytest.mark.full
+def test_a_program_ends_when_its_user_loses_access(lab, root_filesystems):
+    lab.do("image", "add", root_filesystems["exe"], "--name", "tiny")  # RealCloud looks for this image.
+    lab.launch("tiny", "box")
+    command = [*lab.enter(lab.first), NOVA0, "exec", "box", "--", "sh", "-c", "echo started; exec sleep 4321"]
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+    with subprocess.Popen(command, env=lab.environment("lab1"), text=True, **pipes) as session, lab.first.inside():
+        assert session.stdout.readline() == "started\n"
+        api = RealCloud(lab)
+        [(user,)] = api.sql("SELECT id FROM user WHERE name = 'demo'")
+        api.request("PATCH", f"/identity/v3/users/{user}", {"user": {"enabled": False}})
+        try:
+            assert session.wait(60) and "access to the server has ended" in session.stderr.read()
+        finally:
+            session.kill()
+            api.request("PATCH", f"/identity/v3/users/{user}", {"user": {"enabled": True}})
+    wait_until(lambda: "sleep 4321" not in lab.shell("box", "ps"))

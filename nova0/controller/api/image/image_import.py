@@ -9,7 +9,7 @@ from nova0.controller.image import download, glance_download
 from nova0.controller.image.service import imports as service
 from nova0.controller.image.service.stores import STORE_FIELD
 
-URL = v.secret({"type": "string", "minLength": 1, "maxLength": download.URL_MOST})  # It can contain a password or a signature.
+URL = v.secret({"type": "string", "minLength": 1, "maxLength": download.URL_MOST})  # It can contain a password.
 _FLAG = {"type": ["boolean", "null"]}
 _IMPORT = v.obj(
     {

@@ -89,7 +89,8 @@ def import_distribution(request: Request) -> dict[str, Any]:
     success=202,
     also=(413, 503),
     body=v.obj(
-        {"reference": v.NAME, "username": v.TEXT, "password": v.secret({"type": "string", "maxLength": 8192})}, ["reference"]
+        {"reference": v.NAME, "username": v.TEXT, "password": v.secret({"type": "string", "maxLength": 8192})},
+        ["reference"],
     ),
     returns={"image_id": str, "operation": OPERATION},
 )

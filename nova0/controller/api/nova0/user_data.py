@@ -12,7 +12,9 @@ from nova0.controller.formats import validation as v
 from nova0.system import user_data
 from nova0.system.threads import offload_for
 
-_BODY = v.obj({"user_data": v.secret({"type": "string", "maxLength": user_data.MAX_FILE_BYTES * 4 // 3})}, ["user_data"])
+_BODY = v.obj(
+    {"user_data": v.secret({"type": "string", "maxLength": user_data.MAX_FILE_BYTES * 4 // 3})}, ["user_data"]
+)
 
 
 @route("POST", "/user-data/preview", needs="member", body=_BODY, returns={"user_data": str, "warnings": object})

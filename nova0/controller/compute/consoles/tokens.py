@@ -57,7 +57,9 @@ def add(server_id: str, kind: ConsoleKind, access: str) -> str:
     for row in ConsoleTokenRow.where("server_id = ? ORDER BY expires_at DESC", server_id)[PER_SERVER_MOST - 1 :]:
         row.delete_instance()
     token, expires_at = str(uuid.uuid4()), now() + CONF.consoleauth.token_ttl
-    ConsoleTokenRow.create(digest=_digest(token), server_id=server_id, kind=str(kind), expires_at=expires_at, access=access)
+    ConsoleTokenRow.create(
+        digest=_digest(token), server_id=server_id, kind=str(kind), expires_at=expires_at, access=access
+    )
     return token
 
 

@@ -81,7 +81,9 @@ _DEVICE = {
 _PERSONALITY = {
     "type": "array",
     "maxItems": MOST_PARTS,
-    "items": v.obj({"path": v.NAME, "contents": v.secret({"type": "string", "maxLength": 65535})}, ["path", "contents"]),
+    "items": v.obj(
+        {"path": v.NAME, "contents": v.secret({"type": "string", "maxLength": 65535})}, ["path", "contents"]
+    ),
 }
 
 
