@@ -25,7 +25,8 @@ from nova0.controller.network.exposure import ExposedPortRow
 from nova0.controller.network.routing.tables import FloatingIpRow
 from nova0.controller.quota import check as quota
 from nova0.controller.servers import block_devices, instances, server_actions
-from nova0.controller.volume import attachments, work
+from nova0.controller.volume import attachments, types, work
+from nova0.controller.volume import quotas as volume_quotas
 from nova0.controller.volume.servers import snapshot_images
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow, VolumeSnapshotRow
 from nova0.objects import oci, server_properties
@@ -74,6 +75,7 @@ class CopyServer(Workflow[CopyState]):
         image = {"name": f"copy-{server_id}", "metadata": {"image_type": "copy"}, "mappings": mappings}
         snapshot = server_actions.begin("createImage", source.uuid, context, image)
         assert snapshot is not None
+        _check_volume_quotas(context.project_id, [VolumeRow.known("id", id) for id in volumes])
         state = CopyState(
             label=source.name,
             stage="copying the disks",
@@ -183,6 +185,13 @@ class CopyServer(Workflow[CopyState]):
         snapshot = Snapshot.state_of(OperationRow.known("uuid", self.state.snapshot))
         catalogue.delete(snapshot.image_id)
         snapshot_images.drop(snapshot.snapshots, self._requester())
+
+
+def _check_volume_quotas(project_id: str, volumes: list[VolumeRow]) -> None:
+    """Raise OverQuota unless the copies of these volumes fit the quotas of their types."""
+    for type_id in {one.type_id for one in volumes}:
+        sizes = [one.size_gb for one in volumes if one.type_id == type_id]
+        volume_quotas.check(project_id, types.of(type_id), volumes=len(sizes), gigabytes=sum(sizes))
 
 
 def _common_groups(source: InstanceRow) -> list[str]:

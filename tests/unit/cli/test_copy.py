@@ -80,6 +80,8 @@ def test_a_copy_that_does_not_finish_leaves_nothing(cause, demo, admin, web):
             demo.post("nova0", f"/operations/{operation['id']}/cancel", None)
         workflows.wait(demo, operation)
     assert "fake1" not in failure.value.message
+    has_started = bool(demo.get("nova0", "/operations")["operations"])
+    assert has_started == (cause in ("cancelled", "No valid host"))  # Quotas are checked before the first step.
     wait_for_only(demo, "web", "data")
     wait_until(lambda: not servers.find(demo, web)["OS-EXT-STS:task_state"], "the source is idle")
 
