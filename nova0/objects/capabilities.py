@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import suppress
 from enum import StrEnum
 from typing import Annotated
 
@@ -15,6 +16,7 @@ from nova0.objects.fields import Word
 from nova0.objects.instance import GuestSpec
 
 MAX_DRIVERS = 8  # On one host.
+LOCAL_DRIVERS = ("libvirt", "lxc", "uml", "xen")  # These need only installed programs, and no settings.
 VM, CONTAINER, UML, XEN = "hvm", "exe", "uml", "xen"  # These are the values of the image property hw_vm_mode.
 TAP, VETH, EXTERNAL = "tap", "veth", "external"  # An external port has no device on the agent's machine.
 SOCKET, NO_VOLUMES = "socket", "none"
@@ -90,6 +92,11 @@ class Capabilities(msgspec.Struct, frozen=True, kw_only=True):
         """
         return self.volume_kind != MOUNT and self.vm_mode != XEN
 
+    @property
+    def mirrors_volumes(self) -> bool:
+        """Return whether a volume can be migrated or swapped while its guest runs."""
+        return self.volume_kind != MOUNT and self.vm_mode != XEN
+
     def traits(self) -> set[str]:
         """Return the standard Placement traits that follow from the declaration."""
         traits = {f"COMPUTE_IMAGE_TYPE_{name.upper()}" for name in self.formats if name in _FORMATS_WITH_TRAITS}
@@ -140,3 +147,16 @@ def required(spec: GuestSpec) -> tuple[Operation, ...]:
         Operation.OCI_IMAGES: oci.is_oci(spec.image_properties),
     }
     return tuple(operation for operation, is_used in used.items() if is_used)
+
+
+def for_new_hosts(reports: Iterable[object]) -> list[str]:
+    """Return the drivers that a new host should try, given the unchecked field `drivers` of each host's record.
+
+    The list is empty if the default driver suffices. It has only constant names, so a shell command may contain it.
+    """
+    used: set[str] = set()
+    for report in reports:
+        with suppress(msgspec.ValidationError):  # Hosts of the first releases report no drivers, and run libvirt.
+            used |= {one.driver for one in msgspec.convert(report or (), tuple[Capabilities, ...])} or {"libvirt"}
+    names = [name for name in LOCAL_DRIVERS if name in used]
+    return [] if names == ["libvirt"] else names

@@ -492,7 +492,12 @@ def test_a_server_is_moved_and_a_host_drained(cloud, visit):
         expect(tab.host("lab3").locator("li", has_text=name).locator(".status")).to_have_text("Running")
     cloud.ask("POST", f"/v2.1/servers/{stopped}/action", {"os-stop": None})
 
-    tab.do("Drain", within=tab.host("lab3"))
+    expect(tab.host("lab3")).to_contain_text("Drivers: fake")
+    tab.click("Drain", tab.host("lab3"))
+    tab.dialog.get_by_label("--restart").check()
+    with tab.page.expect_request("**/operations/drain") as sent:
+        tab.answer()
+    assert sent.value.post_data_json == {"host": "lab3", "restart": True}
     expect(tab.page.locator(".toasts")).to_contain_text("lab3 is empty.")
 
     def pools():
@@ -509,6 +514,33 @@ def test_a_server_is_moved_and_a_host_drained(cloud, visit):
     tab.click("Enable", tab.host("lab3"))
     expect(tab.host("lab3")).not_to_contain_text("Disabled")
     assert pools() == {"enabled"}
+
+
+def test_a_server_is_moved_with_its_volume_and_a_new_host_gets_the_clouds_drivers(cloud, visit):
+    server, tab = cloud.running("keeper"), visit()
+    volume = cloud.ask("POST", "/volume/v3/volumes", {"volume": {"size": 1}})["volume"]["id"]
+
+    def shown():
+        return cloud.ask("GET", f"/volume/v3/volumes/{volume}")["volume"]
+
+    wait_until(lambda: shown()["status"] == "available")
+    cloud.ask("POST", f"/v2.1/servers/{server}/os-volume_attachments", {"volumeAttachment": {"volumeId": volume}})
+    wait_until(lambda: shown()["status"] == "in-use")
+    taken = {cloud.server(server)["OS-EXT-SRV-ATTR:host"], shown()["os-vol-host-attr:host"].partition("@")[0]}
+    target = min({"lab1", "lab2", "lab3"} - taken)
+    tab.page.reload()
+    tab.go("hosts")
+    tab.click("Migrate keeper")
+    tab.dialog.get_by_label("Move its volumes too").check()
+    tab.answer({"host": target})
+    expect(tab.page.locator(".toasts")).to_contain_text("Migrate keeper: done.")
+    assert cloud.server(server)["OS-EXT-SRV-ATTR:host"] == target
+    assert shown()["os-vol-host-attr:host"].startswith(f"{target}@")
+
+    token = {"token": "TOKEN", "simulated": False, "drivers": ["libvirt", "lxc"]}
+    tab.page.route("**/join-tokens", lambda route: route.fulfill(json={"join_token": token}))
+    tab.click("Add a host")
+    expect(tab.dialog.locator("code")).to_have_text("sudo nova0 join --auto-drivers libvirt,lxc --daemon - <<< TOKEN")
 
 
 @also_timed

@@ -327,9 +327,10 @@ def _farewell(
         return
     if facts["controller"].get("alone"):
         return
-    from nova0.cli.cluster import joining_token, membership
+    from nova0.cli.cluster import join_drivers, joining_token, membership
 
-    print(f"second host: {joining_token.line(membership.mint(state_path), fake=role.is_simulated())}")
+    token, drivers = membership.mint(state_path), join_drivers.of_machine(role)
+    print(f"second host: {joining_token.line(token, fake=role.is_simulated(), drivers=drivers)}")
 
 
 def _try(role: Role, has_tiny: bool) -> str:

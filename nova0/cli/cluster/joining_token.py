@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 
 from nova0.cli.failure import Failure
@@ -11,10 +12,10 @@ from nova0.system import user_text
 MOST = 16_384  # characters; a token has some hundred
 
 
-def line(token: str, *, fake: bool) -> str:
-    """What joins another machine, to be pasted into a shell there (a here-string is the shell's own, on no command
-    line); `fake`: as a host that pretends its servers, as this cloud's do."""
-    return f"nova0 join {'--fake ' if fake else ''}- <<< {token}"
+def line(token: str, *, fake: bool, drivers: Sequence[str] = ()) -> str:
+    """Return the command that joins another machine. Its last word is the token, in a here-string that `ps` hides."""
+    options = ["--fake"] if fake else ["--auto-drivers", ",".join(drivers)] if drivers else []
+    return " ".join(["nova0", "join", *options, "-", "<<<", token])
 
 
 def read(word: str, file: str | None) -> str:

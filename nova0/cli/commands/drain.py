@@ -1,8 +1,9 @@
 """Disable a host for maintenance and move its servers, volumes and load balancers to other hosts.
 
-Running servers are live-migrated, stopped servers are cold-migrated, and shelved servers are offloaded. If anything
-cannot be moved, the command prints the reason and exits with code 1. Run it again to move the rest. It does not
-confirm migrations that were already awaiting confirmation.
+Running servers are live-migrated, stopped servers are cold-migrated, and shelved servers are offloaded. A running
+container needs --restart, and stays stopped until its volumes have moved too. If anything cannot be moved, the command
+prints the reason and exits with code 1. Run it again to move the rest. It does not confirm migrations that were already
+awaiting confirmation.
 
 The drain runs on the controller and continues if this command is interrupted. See `nova0 operation`.
 
@@ -34,7 +35,9 @@ _OUTCOMES = {  # These texts are part of the --json output.
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("host", metavar="HOST", help="host name, as shown by `nova0 agents`")
     parser.add_argument(
-        "--restart", action="store_true", help="cold-migrate servers that cannot be live-migrated, which restarts them"
+        "--restart",
+        action="store_true",
+        help="restart the servers that cannot be moved, or whose volumes cannot be moved, while they run",
     )
 
 

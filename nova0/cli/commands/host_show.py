@@ -1,4 +1,4 @@
-"""Show a host's state, use, allocations and volume pools. It requires the admin role.
+"""Show a host's state, drivers, use, allocations and volume pools. It requires the admin role.
 
 Example:
     $ nova0 host show lab1
@@ -25,6 +25,8 @@ def run(args: argparse.Namespace) -> Result:
         raise Failure(f"no host {args.host!r}: {near.instead(args.host, list(hosts))}")
     keys = ("name", "address", "state", "status", "disabled_reason", "virt_type")
     fields = [(key.replace("_", " "), host[key]) for key in keys]
+    if host.get("drivers"):
+        fields.append(("drivers", ", ".join(host["drivers"])))
     if host["cpu_percent"] is not None:
         fields.append(("CPU use", "{cpu_percent:.0f} % of {cpus}".format(**host)))
         fields.append(("memory use", "{memory_used_mb} of {memory_mb} MiB".format(**host)))

@@ -33,6 +33,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--driver", metavar="NAME", help="virt driver: auto (libvirt), fake, a plugin's name, or package.module:Class"
     )
+    parser.add_argument(
+        "--auto-drivers",
+        metavar="NAMES",
+        help="use those of these comma-separated drivers whose programs are installed, unless --driver, --fake or the "
+        "option compute_driver chooses a driver",
+    )
     parser.add_argument("--fake", action="store_true", help="simulate servers; needs neither root nor libvirt")
     parser.add_argument("--no-host", action="store_true", help="as a controller: run no servers here")
     parser.add_argument("--public", metavar="ADDR", help="as a controller: serve the API on this address, with TLS")
@@ -46,7 +52,7 @@ def run(args: argparse.Namespace) -> int:
     import time
     from pathlib import Path
 
-    from nova0.cli.cluster import bring_up, controllers, host_names, joining_token, leaving, membership
+    from nova0.cli.cluster import bring_up, controllers, host_names, join_drivers, joining_token, leaving, membership
     from nova0.cli.failure import Failure
     from nova0.cli.machine import processes, role, settings
     from nova0.cli.machine.role import Role
@@ -64,6 +70,9 @@ def run(args: argparse.Namespace) -> int:
         raise Failure("nova0 is already running: run `nova0 down` first, or `nova0 leave` to leave the current cluster")
     role.make_state(state_path)
     leaving.refuse_if_leaving(state_path)
+    if args.auto_drivers and not (driver or args.no_host) and conf.compute_driver == "auto":
+        driver = join_drivers.usable(args.auto_drivers, state_path)
+        settings.load(args, {"host": args.host, "compute_driver": driver})
     environment = {
         "NOVA0_HOST": args.host,
         "NOVA0_COMPUTE_DRIVER": driver,

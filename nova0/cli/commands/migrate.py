@@ -29,7 +29,8 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--with-volumes",
         action="store_true",
-        help="then move its volumes to the same host, except those in Ceph or on a NAS",
+        help="also move its volumes to the same host, except those in Ceph or on a NAS; a container stays stopped "
+        "until they have moved",
     )
     how = parser.add_mutually_exclusive_group()
     how.add_argument(
@@ -50,7 +51,6 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> Result | int:
     from nova0.cli.failure import Failure
     from nova0.cli.operations import following, moving
-    from nova0.cli.servers import host_dependencies
 
     if args.host and (args.abort or args.force_complete):
         raise Failure("a host cannot be specified for a migration that is already in progress", code=2)
@@ -67,27 +67,40 @@ def run(args: argparse.Namespace) -> Result | int:
         raise Failure(
             "--no-wait is not supported for a cold migration, which must be confirmed when it finishes", code=2
         )
-    parts = host_dependencies.listed(cloud, server["id"]) if args.with_volumes else []
-    if args.with_volumes and not server.get(moving.HOST):
-        raise Failure(f"--with-volumes is not supported for {server['name']}, which is in a cell or has no host")
+    if args.with_volumes:
+        return _move_with_volumes(cloud, args, server)
     (moving.cold if is_cold else moving.live)(cloud, args, server, args.host)
+    _report_server(cloud, args, server)
+    return 0
+
+
+def _move_with_volumes(cloud: "Cloud", args: argparse.Namespace, server: dict[str, Any]) -> int:
+    """Let the controller move the server and its volumes, print the results, and return the exit code."""
+    from nova0.cli import terminal
+    from nova0.cli.cloud import workflows
+    from nova0.cli.failure import Failure
+    from nova0.cli.operations import moving
+
+    if not server.get(moving.HOST):
+        raise Failure(f"--with-volumes is not supported for {server['name']}, which is in a cell or has no host")
+    body = {"server_id": server["id"], "host": args.host, "cold": args.cold}
+    operation = workflows.start(cloud, "migrate-server", body)
+    for one in workflows.results(cloud, operation, quiet=args.json):
+        if one["error"]:
+            subject = f"volume {one['name']} was not moved" if one["kind"] == "volume" else one["name"]
+            terminal.complain(f"{subject}: {cloud.qualify_hints(one['error'])}")
+        elif one["kind"] == "volume" and one["location"] and not args.json:
+            say(f"volume {one['name']} is in {one['location']}")
+    if any(one["kind"] == "server" and one["location"] for one in operation["results"]):
+        _report_server(cloud, args, server)
+    workflows.check(cloud, operation)
+    return 0
+
+
+def _report_server(cloud: "Cloud", args: argparse.Namespace, server: dict[str, Any]) -> None:
+    from nova0.cli.operations import following, moving
+    from nova0.cli.servers import host_dependencies
+
     host = moving.shown(cloud, server["id"])[moving.HOST]
-    volumes = [one for one in parts if one["kind"] == "volume" and one["host"] != host]
-    moved = [_move_volume(cloud, args, one, host) for one in volumes]
     following.result(cloud, args, server, f"is on {host}", host=host).show(args.json)
     host_dependencies.warn(cloud, server["id"], is_moving=args.no_wait)
-    return 0 if all(moved) else 1
-
-
-def _move_volume(cloud: "Cloud", args: argparse.Namespace, volume: dict[str, Any], host: str) -> bool:
-    """Migrate a volume to a host, print the result, and return whether it has succeeded."""
-    from nova0.cli import terminal
-    from nova0.cli.operations import moving
-    from nova0.cli.volumes import migrating
-
-    outcome = moving.attempt(volume, lambda: f"is in {migrating.pool_of(migrating.migrate(cloud, args, volume, host))}")
-    if outcome.error:
-        terminal.complain(f"volume {outcome.name} was not moved: {outcome.error}")
-    elif not args.json:
-        say(f"volume {outcome.name} {outcome.text}")
-    return not outcome.error

@@ -4,6 +4,9 @@ Run this command on a controller. The token is shown only once, and only a hash 
 determines which RPC topics the machine may serve. Every member may serve `user/...` topics. Other custom topics must be
 granted with --topic.
 
+If the cloud's hosts run other drivers than libvirt, the printed command names them with --auto-drivers. The token is
+always its last word.
+
 A controller token lets one machine join as an additional controller, which receives the cloud's keys. The first one
 enables failover, and restarts the controller. See docs/how-to/failover.md.
 
@@ -61,7 +64,7 @@ def seconds(text: str) -> float:
 def run(args: argparse.Namespace) -> Result:
     import sys
 
-    from nova0.cli.cluster import controllers, joining_token, membership
+    from nova0.cli.cluster import controllers, join_drivers, joining_token, membership
     from nova0.cli.failure import Failure
     from nova0.cli.machine import processes, settings
     from nova0.cli.machine import role as roles
@@ -89,7 +92,9 @@ def run(args: argparse.Namespace) -> Result:
     about = {"uses": args.uses, "expires_in_s": lifetime_s, "role": args.role, "host": args.host}
 
     def print_text() -> None:
-        role = roles.load(settings.state_path(args))
-        print(joining_token.line(token, fake=args.role != "member" and role is not None and role.is_simulated()))
+        role = None if args.role == "member" else roles.load(settings.state_path(args))
+        fake = role is not None and role.is_simulated()
+        drivers = join_drivers.of_cloud(settings.state_path(args), role) if role and not fake else []
+        print(joining_token.line(token, fake=fake, drivers=drivers))
 
     return Result({"token": token, **about, "topics": args.topic}, print_text)

@@ -1,6 +1,6 @@
-"""Migrate a volume and its snapshots to another pool, even while its server is running.
+"""Migrate a volume and its snapshots to another pool, even while its virtual machine is running.
 
-This command requires the admin role.
+A container or a Xen guest must be stopped first. This command requires the admin role.
 
 Example:
     $ nova0 volume migrate data lab3@ssd

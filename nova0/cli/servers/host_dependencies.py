@@ -52,4 +52,5 @@ def _consequence(one: Dependency) -> str:
     if one["kind"] != "volume":
         return ", which is unreachable while that host is off"
     command = f"nova0 volume migrate {one['id']} {one['server_host'] or 'HOST'}"
-    return f", and pauses while that host is off: an administrator can move the volume with `{command}`"
+    when = " while the server is stopped" if one.get("must_stop") else ""
+    return f", and pauses while that host is off: an administrator can move the volume with `{command}`{when}"

@@ -15,6 +15,7 @@ from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.sql.pages import TRUE
+from nova0.objects import capabilities
 from nova0.objects.fields import one_machines
 from nova0.objects.host import HostState
 
@@ -43,6 +44,13 @@ def reported(name: str, which: Any = TRUE) -> dict[str, Any]:
     return _field_of(
         name, DATABASE.execute(HostRow.select(HostRow.host, HostRow.state).where(which).order_by(HostRow.host))
     )
+
+
+def drivers_for_new_hosts(records: Iterable[tuple[str, str]] | None = None) -> list[str]:
+    """Return the drivers for a join command. Without `records` (names and states), call it in a transaction."""
+    records = list(DATABASE.execute(HostRow.select(HostRow.host, HostRow.state)) if records is None else records)
+    drivers, types = _field_of("drivers", records), _field_of("virt_type", records)
+    return capabilities.for_new_hosts(drivers.get(host) for host in types if drivers.get(host) or types[host] != "fake")
 
 
 def _field_of(name: str, records: Iterable[tuple[str, str]]) -> dict[str, Any]:

@@ -54,6 +54,11 @@ def drivers_of(host: str | None) -> tuple[Capabilities, ...]:
         return ()
 
 
+def mirrors_volumes(row: InstanceRow) -> bool:
+    """Return whether the server's volumes can be migrated or swapped while it runs."""
+    return (driver := driver_of(row)) is None or driver.mirrors_volumes
+
+
 def has_pci_devices(row: InstanceRow) -> bool:
     """Return whether a server has real PCI devices. An alias that only `custom_resources` counts has none."""
     aliases = {alias for alias, count in pci.requested(row.spec.flavor).items() if count}
@@ -84,6 +89,9 @@ def require_for(row: InstanceRow, kind: str) -> None:
     if kind == "attach_volume":
         if (driver := driver_of(row)) and driver.volume_kind == NO_VOLUMES:
             raise _refusal(row, driver, "volumes")
+    elif kind == "swap_volume":
+        if (driver := driver_of(row)) and not driver.mirrors_volumes:
+            raise _refusal(row, driver, "swapping a volume. Detach the volume and attach the other one instead")
     elif kind in _BY_KIND and not (_BY_KIND[kind] is Operation.SNAPSHOT and row.spec.root_volume):
         require(row, _BY_KIND[kind])
     if kind in _NOT_WITH_PCI_DEVICES and has_pci_devices(row):

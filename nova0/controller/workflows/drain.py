@@ -2,35 +2,30 @@
 
 from __future__ import annotations
 
-import uuid
 from collections import Counter
-from collections.abc import Callable, Iterator
-from dataclasses import replace
+from collections.abc import Iterator
 from functools import partial
 
 import msgspec
 
-from nova0.controller.caller import Caller
 from nova0.controller.compute import migrations, server_snapshots
 from nova0.controller.compute.service import server_actions
 from nova0.controller.compute.service import servers as server_service
 from nova0.controller.conductor.base import Done, Failed, RetryAfter
-from nova0.controller.conductor.workflow import Progress, Result, Workflow
+from nova0.controller.conductor.workflow import Result
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, MigrationRow
-from nova0.controller.db.operation_tables import UNDER_WAY, OperationRow
-from nova0.controller.errors import ApiError, NotFound
+from nova0.controller.errors import ApiError, NotFound, Unimplemented
 from nova0.controller.hooks import is_used
 from nova0.controller.servers import instances
 from nova0.controller.servers.preconditions import Outdated
 from nova0.controller.specs import registry
-from nova0.controller.volume import attachments, work
+from nova0.controller.volume import attachments
 from nova0.controller.volume.scheduler import takeover
-from nova0.controller.volume.service import volume_actions
 from nova0.controller.volume.tables import VolumeRow
+from nova0.controller.workflows.relocation import Relocation, RelocationState, source_id
 from nova0.objects.share import on_hosts
 from nova0.objects.states import VmState
 
-BUSY_TIMEOUT_S = 3600.0  # The limit on waiting for a task that someone else started on a server.
 MOVE_TIMEOUT_S = 120.0  # This applies to the resources that services declare.
 _REMEDIES = {  # Only the server's user can decide how to leave these states.
     VmState.RESIZED: "VERIFY_RESIZE: run `nova0 resize --confirm` or `--revert`",
@@ -40,16 +35,15 @@ _REMEDIES = {  # Only the server's user can decide how to leave these states.
     VmState.SOFT_DELETED: "SOFT_DELETED: run `openstack server restore {id}` or, to delete its disk, "
     "`openstack server delete --force {id}`",
 }
-Action = Callable[[Caller, str], object]
 Outcome = tuple[str, str] | None  # The outcome and the new location, or None while the move is in progress.
 
 
-class DrainState(Progress, kw_only=True):
+class DrainState(RelocationState, kw_only=True):
     restart: bool = False
     current: Result | None = None
 
 
-class Drain(Workflow[DrainState]):
+class Drain(Relocation[DrainState]):
     kind = "drain"
     steps = ("move", "report")
     undo = {"move": "confirm_current"}
@@ -57,8 +51,8 @@ class Drain(Workflow[DrainState]):
     def move(self) -> Done | RetryAfter:
         if self.state.current:
             outcome = self.in_slices(self._move_current(self.state.current))
-            if self.state.current:
-                return outcome
+            if self.state.current:  # A step that ends here has made a plan, which is recorded before it begins.
+                return Done(next="move") if isinstance(outcome, Done) else outcome
         remaining = self.context.store.read(self._remaining)
         self.state.done, self.state.total = len(self.state.results), len(self.state.results) + len(remaining)
         if not remaining:
@@ -75,9 +69,11 @@ class Drain(Workflow[DrainState]):
         return Done()
 
     def confirm_current(self) -> Done | RetryAfter:
-        """Finish a cold migration of a cancelled drain, so that its server is not left waiting for confirmation."""
-        current = self.state.current
-        if current and current.kind == "server" and self._started(server_actions.migrate, current.id):
+        """Finish the current move of a cancelled drain, so that no server is left stopped or unconfirmed."""
+        current, plan = self.state.current, self.state.plan
+        if current and plan and self.has_begun(plan.server.id):
+            return self.in_slices(self._move_current(current))
+        if current and current.kind == "server" and self.started(server_actions.migrate, current.id):
             return self.in_slices(self._move_current(current))
         return Done()
 
@@ -108,8 +104,15 @@ class Drain(Workflow[DrainState]):
         advance = {"server": self._advance_server, "volume": self._advance_volume}.get(
             current.kind, partial(self._advance_declared, current.kind)
         )
+        if plan := self.state.plan:
+            while not self.advance_plan(plan):
+                yield False
+            self.state.current = None
+            return
         try:
             while (outcome := advance(current.id)) is None:
+                if self.state.plan:
+                    return
                 yield False
             result = msgspec.structs.replace(current, outcome=outcome[0], location=outcome[1])
         except NotFound:
@@ -119,31 +122,28 @@ class Drain(Workflow[DrainState]):
         self.state.results, self.state.current = [*self.state.results, result], None
 
     def _advance_server(self, id: str) -> Outcome:
-        server, busy = self.context.store.read(
-            lambda: (InstanceRow.one("uuid", id), OperationRow.where(f"subject = ? AND state IN {UNDER_WAY}", id))
-        )
-        if server is None or server.deleted_at is not None:
+        if (server := self.idle_server(id)) is None:
+            return None
+        if server.deleted_at is not None:
             return "deleted", ""
         state = VmState(server.vm_state)
-        cold, live = self._started(server_actions.migrate, id), self._started(server_actions.live_migrate, id)
-        if (server.task_state or busy) and state != VmState.ERROR:
-            if self.state.waited_s > BUSY_TIMEOUT_S and not (cold or live):
-                raise Failed(f"the server is still busy with {server.task_state or busy[0].kind}")
-            return None
+        cold, live = self.started(server_actions.migrate, id), self.started(server_actions.live_migrate, id)
         if instances.is_spare(server):  # A spare has no data, and cannot be moved.
-            self._start(server_service.delete, id)
+            self.start(server_service.delete, id)
         elif state == VmState.RESIZED and cold:
-            self._start(server_actions.confirm_resize, id)
+            self.start(server_actions.confirm_resize, id)
         elif server.host != self.state.label and state != VmState.RESIZED and not server.task_state:
-            if self._started(server_actions.shelve_offload, id):
+            if self.started(server_actions.shelve_offload, id):
                 return "offloaded", ""
             return "restarted" if cold and state == VmState.ACTIVE else "moved", server.host or ""
         elif on_hosts(server.spec.shares) and state != VmState.SHELVED:
-            self._start(server_actions.migrate, id)  # The refusal names the shares, and a restart would not help.
+            self.start(server_actions.migrate, id)  # The refusal names the shares, and a restart would not help.
         elif cold or state == VmState.STOPPED:
-            self._start(server_actions.migrate, id)
+            self.start(server_actions.migrate, id)
         elif state == VmState.SHELVED:
-            self._start(server_actions.shelve_offload, id)
+            self.start(server_actions.shelve_offload, id)
+        elif not live and self.must_stop(server) and (volumes := self._volumes_of(id)):
+            self._plan_restart(server, volumes)
         elif live or state in (VmState.ACTIVE, VmState.PAUSED):
             self._migrate_running(id, may_restart=state == VmState.ACTIVE)
         else:
@@ -153,27 +153,21 @@ class Drain(Workflow[DrainState]):
 
     def _migrate_running(self, id: str, *, may_restart: bool) -> None:
         try:
-            self._start(server_actions.live_migrate, id)
+            self.start(server_actions.live_migrate, id)
         except (ApiError, Failed) as error:
             has_snapshots = self.context.store.read(lambda: server_snapshots.on_host(id))
+            if not may_restart and isinstance(error, Unimplemented):  # A paused server cannot be migrated cold.
+                raise Failed(f"{error.message} Run `nova0 unpause` first, and use --restart") from None
             if not may_restart or (has_snapshots and isinstance(error, Outdated)):  # A restart would not help.
                 raise
             if not self.state.restart:
                 raise Failed(
                     f"{error.message.rstrip('.')}. Use --restart to shut it down and migrate it cold"
                 ) from None
-            self._start(server_actions.migrate, id)
+            self.start(server_actions.migrate, id)
 
     def _advance_volume(self, id: str) -> Outcome:
-        def read() -> tuple[VolumeRow | None, bool]:
-            volume = VolumeRow.one("id", id)
-            if volume is None:
-                return None, False
-            source = VolumeRow.one("id", _source_id(volume))
-            copies = VolumeRow.where("migration_status = ? AND status = 'deleting'", f"target:{_source_id(volume)}")
-            return volume, bool(copies or (source and source.migration_status in work.MIGRATING))
-
-        volume, is_busy = self.context.store.read(read)
+        volume, is_busy = self.volume_state(id)
         if volume is None:
             return "deleted", ""
         if is_busy:
@@ -183,20 +177,37 @@ class Drain(Workflow[DrainState]):
         if volume.is_migration_target:
             raise Failed(
                 f"the volume is {volume.status}. If the database was restored, it may be the only copy of volume "
-                f"{_source_id(volume)}; otherwise run `openstack volume delete --force {id}`"
+                f"{source_id(volume)}; otherwise run `openstack volume delete --force {id}`"
             )
         if volume.lun:
             self.write(lambda: self._hand_over((self.state.label, str(volume.backend))))
-        elif names := self.context.store.read(lambda: self._remaining_users(id)):
+            return None
+        servers = self.context.store.read(lambda: _servers_of(id))
+        if names := [one.name for one in servers if one.host == self.state.label]:
             raise Failed(f"the volume stays with its server {names[0]}, which was not moved")
+        if servers and self.must_stop(servers[0]):
+            if server := self.idle_server(servers[0].uuid):
+                self._plan_restart(server, self._volumes_of(server.uuid) or [volume])
         else:
-            self._start(volume_actions.migrate, id)
+            self.start_volume_migration(id, servers[0].host if servers else None, is_strict=False)
         return None
 
-    def _remaining_users(self, volume_id: str) -> list[str]:
-        """In a transaction, return the names of the volume's servers that are still on the drained host."""
-        servers = (InstanceRow.one("uuid", one.server_id) for one in attachments.of_volume(volume_id) if one.server_id)
-        return [one.name for one in servers if one and one.host == self.state.label and one.deleted_at is None]
+    def _volumes_of(self, server_id: str) -> list[VolumeRow]:
+        """Return the server's volumes whose data this drain has yet to move."""
+        condition = "host = ? AND id IN (SELECT volume_id FROM volume_attachment WHERE server_id = ?) ORDER BY name, id"
+        rows = self.context.store.read(lambda: VolumeRow.where(condition, self.state.label, server_id))
+        tried = {one.id for one in self.state.results}
+        return [one for one in rows if not one.lun and one.id not in tried]
+
+    def _plan_restart(self, server: InstanceRow, volumes: list[VolumeRow]) -> None:
+        """Plan to stop a server, to move its volumes and, if it is on the drained host, itself, and to start it."""
+        reason = f"{server.name} must be stopped while its volumes move"
+        if server.vm_state == VmState.PAUSED:
+            raise Failed(f"{reason}. Run `nova0 unpause` first, and use --restart")
+        plan = self.checked_plan(server, volumes, is_strict=False, moves_server=server.host == self.state.label)
+        if not self.state.restart:
+            raise Failed(f"{reason}. Use --restart to allow that")
+        self.state.plan = plan
 
     def _advance_declared(self, noun: str, id: str) -> Outcome:
         [move] = (registry.resolve(one.move) for spec in registry.specs() for one in spec.drained if one.noun == noun)
@@ -214,22 +225,8 @@ class Drain(Workflow[DrainState]):
             raise Failed(f"no other reachable host has the iSCSI pool {place[1]}: add it to volume_backends on one")
         takeover.hand_over({place: successor})
 
-    def _start(self, action: Action, id: str) -> None:
-        """Start an action. If this drain has tried it on that resource before, raise Failed with the reason."""
-        if earlier := self._started(action, id):
-            raise Failed(earlier.error or f"{earlier.kind} did not complete: see the resource's status")
-        context = replace(self.caller.context, request_id=self._request_id(action, id))
-        action(replace(self.caller, context=context), id)
 
-    def _started(self, action: Action, id: str) -> OperationRow | None:
-        condition, request_id = "subject = ? AND request_id = ? ORDER BY id", self._request_id(action, id)
-        return next(iter(self.context.store.read(lambda: OperationRow.where(condition, id, request_id))), None)
-
-    def _request_id(self, action: Action, id: str) -> str:
-        """Derive the ID by which the drain finds its own action again after a restart."""
-        return f"req-{uuid.uuid5(uuid.UUID(self.row.uuid), f'{action.__name__} {id}')}"
-
-
-def _source_id(volume: VolumeRow) -> str:
-    """Return the ID of the volume, or of its source if it is the target of a migration."""
-    return str(volume.migration_status).partition(":")[2] if volume.is_migration_target else volume.id
+def _servers_of(volume_id: str) -> list[InstanceRow]:
+    """In a transaction, return the servers to which a volume is attached."""
+    servers = (InstanceRow.one("uuid", one.server_id) for one in attachments.of_volume(volume_id) if one.server_id)
+    return [one for one in servers if one and one.deleted_at is None]

@@ -33,6 +33,7 @@ from nova0.controller.workflows.cache_images import CacheImages, CacheState
 from nova0.controller.workflows.copy_server import CopyServer
 from nova0.controller.workflows.create_class import ClassState, CreateClass, find_account
 from nova0.controller.workflows.drain import Drain, DrainState
+from nova0.controller.workflows.migrate_server import MigrateServer, MigrationState
 from nova0.controller.workflows.purge import Empty, Purge, PurgeState, Reset
 from nova0.controller.workflows.update_application import Options, UpdateApplication, UpdateState, check_server
 from nova0.objects.cell import MAX_SENTENCE, Inventory, PurgeProgress
@@ -82,6 +83,18 @@ def drain(caller: Caller, host: str, *, restart: bool = False) -> OperationRow:
         if Drain.state_of(running).restart == restart and not running.cancel:
             return running
     return Drain.record(caller.context, f"host:{host}", DrainState(label=host, restart=restart))
+
+
+@service_call("compute POST /operations/migrate-server", needs="admin", resource="server")
+@transactional
+def migrate_server(caller: Caller, server_id: str, *, host: str | None = None, cold: bool = False) -> OperationRow:
+    """Start to migrate a server and its local volumes to one host."""
+    server, subject = instances.get(server_id, caller.context, in_cell=True), f"migrate:{server_id}"
+    if server.cell or not server.host:
+        raise Conflict(f"{server.name} cannot be moved with its volumes, because it is in a cell or has no host.")
+    _running(None, subject)
+    state = MigrationState(label=server.name, server_id=server.uuid, host=host, cold=cold)
+    return MigrateServer.record(caller.context, subject, state)
 
 
 @service_call("compute POST /os-aggregates/{id}/images", needs="admin", resource="aggregate")

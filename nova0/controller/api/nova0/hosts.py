@@ -41,8 +41,9 @@ def plan_rebalance(request: Request) -> dict[str, Any]:
 @route("POST", "/join-tokens", needs="admin", raw=True, success=201, also=(409, 501), returns={"join_token": object})
 def create_join_token(request: Request) -> dict[str, Any]:
     """Create a token with which one machine can join as a host. It is shown only once."""
-    token, is_simulated = hosts.create_join_token(request)
-    return {"join_token": {"token": token, "expires_in_s": hosts.JOIN_TOKEN_LIFETIME_S, "simulated": is_simulated}}
+    token, is_simulated, drivers = hosts.create_join_token(request)
+    about = {"expires_in_s": hosts.JOIN_TOKEN_LIFETIME_S, "simulated": is_simulated, "drivers": drivers}
+    return {"join_token": {"token": token, **about}}
 
 
 def _percentages(host: balancing.Host) -> dict[str, float]:
@@ -59,6 +60,7 @@ def _view(host: host_load.Host) -> dict[str, Any]:
         "status": "disabled" if row.disabled else "enabled",
         "disabled_reason": row.disabled_reason,
         "virt_type": state.virt_type,
+        "drivers": [one.driver for one in state.drivers],
         "servers": row.servers,
         "cpus": row.vcpus,
         "memory_mb": row.memory_mb,

@@ -22,6 +22,7 @@ from nova0.controller.workflows import service
 
 _TARGET = v.obj({"project_id": v.NAME, "class": v.NAME})
 _COPY = v.obj({"server_id": v.UUID, "name": v.TITLE, "with_volumes": {"type": "boolean"}}, ["server_id", "name"])
+_MIGRATION = v.obj({"server_id": v.UUID, "host": v.or_null(v.NAME), "cold": {"type": "boolean"}}, ["server_id"])
 _STUDENT = {
     "user": v.NAME,
     "project": v.NAME,
@@ -74,7 +75,12 @@ def drain(request: Request) -> dict[str, Any]:
     return {"operation": view(service.drain(request, **request.body))}
 
 
-@starts("/operations/copy-server", needs="member", body=_COPY)
+@starts("/operations/migrate-server", body=_MIGRATION)
+def migrate_server(request: Request) -> dict[str, Any]:
+    return {"operation": view(service.migrate_server(request, **request.body))}
+
+
+@starts("/operations/copy-server", needs="member", body=_COPY, also=(413,))
 def copy_server(request: Request) -> dict[str, Any]:
     return {"operation": view(service.copy_server(request, **request.body))}
 

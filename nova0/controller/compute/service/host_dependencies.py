@@ -5,8 +5,9 @@ from __future__ import annotations
 import msgspec
 
 from nova0.controller.caller import Caller, service_call
+from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.sql.connection import DATABASE
-from nova0.controller.servers import instances
+from nova0.controller.servers import driver_support, instances
 from nova0.controller.volume.scheduler import pools
 
 _PARTS = """
@@ -30,6 +31,7 @@ class Dependency(msgspec.Struct, kw_only=True):
     server_name: str
     server_host: str | None
     is_remote: bool  # It is set if the server is on another host.
+    must_stop: bool = False  # It is set if the part is a remote volume that can move only while the server is stopped.
 
 
 @service_call("compute GET /servers/{id}/host-dependencies", needs="reader", resource="server")
@@ -66,8 +68,13 @@ def _find(is_admin: bool, condition: str, *values: str) -> list[Dependency]:
             server_id=server_id,
             server_name=server_name,
             server_host=server_host if is_admin else None,
-            is_remote=server_host not in (None, host),
+            is_remote=(is_remote := server_host not in (None, host)),
+            must_stop=is_remote and kind == "volume" and _must_stop(server_id),
         )
         for kind, id, name, host, backend, server_id, server_name, server_host in rows
         if (host, backend) not in shared
     ]
+
+
+def _must_stop(server_id: str) -> bool:
+    return not driver_support.mirrors_volumes(InstanceRow.known("uuid", server_id))

@@ -46,8 +46,8 @@ def delete(caller: Caller, service_id: str) -> None:
 
 
 @service_call("compute POST /join-tokens", needs="admin", resource="host")
-def create_join_token(caller: Caller) -> tuple[str, bool]:
-    """Return a token with which one machine can join as a host, and whether this cloud's hosts are simulated."""
+def create_join_token(caller: Caller) -> tuple[str, bool, list[str]]:
+    """Return a token for one new host, whether this cloud's hosts are simulated, and the drivers that it should try."""
     mesh = caller.services.mesh
     if mesh is None or caller.services.testing:
         raise Unimplemented("Machines cannot join this cloud. For an ephemeral cloud, use `nova0 up --hosts N`.")
@@ -56,4 +56,5 @@ def create_join_token(caller: Caller) -> tuple[str, bool]:
     except MeshError as error:
         raise Conflict(f"No join token could be created: {error.message}.") from None
     LOG.info("user %s created a join token", caller.context.user_id)
-    return token, set(caller.store.read(lambda: host_records.reported("virt_type")).values()) == {"fake"}
+    is_simulated = set(caller.store.read(lambda: host_records.reported("virt_type")).values()) == {"fake"}
+    return token, is_simulated, caller.store.read(host_records.drivers_for_new_hosts)

@@ -14,6 +14,7 @@ from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import BadRequest
 from nova0.controller.hosts import deferred_calls, zones
+from nova0.controller.servers import driver_support
 from nova0.controller.volume import attachments, snapshots, types, work
 from nova0.controller.volume.encryption import keys
 from nova0.controller.volume.migration import holds
@@ -117,6 +118,13 @@ def _running_server(row: VolumeRow) -> str | None:
         )
     if server.vm_state in RUNS and its[0].read_only:
         raise BadRequest(f"Invalid volume: Volume {row.id} is read-only: stop server {server.uuid} to migrate it.")
+    if server.vm_state in RUNS and not driver_support.mirrors_volumes(server):
+        unpause = "unpause and " * (server.vm_state == VmState.PAUSED)
+        raise BadRequest(
+            f"Invalid volume: Volume {row.id} cannot be migrated while server {server.uuid} runs, because its driver "
+            f"cannot mirror volumes. First {unpause}stop the server with `nova0 stop {server.uuid}`, and start it "
+            "after the migration."
+        )
     return server.uuid if server.vm_state in RUNS else None
 
 

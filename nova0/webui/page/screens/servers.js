@@ -71,7 +71,7 @@ function List({ all, updateColumn }) {
   return html`<${Table} label=${t("Servers")} columns=${columns} rows=${all} toolbar=${toolbar} keywords=${keywords} empty=${empty} />`;
 }
 
-const RunningOperations = () => html`<${Operations} of=${useOperations("copy-server", UPDATE)} />`;
+const RunningOperations = () => html`<${Operations} of=${useOperations("copy-server", "migrate-server", UPDATE)} />`;
 
 export default function Servers({ words: [id, ...words] }) {
   const state = servers.use();

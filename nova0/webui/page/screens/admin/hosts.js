@@ -38,17 +38,24 @@ function drain(host) {
   ask({
     title: t("Drain {name}", host),
     text: t("The host is disabled, and its servers, volumes and load balancers are migrated one at a time. The drain continues if you close this tab."),
+    fields: [{
+      name: "restart",
+      type: "checkbox",
+      label: t("Restart servers that cannot move while they run (--restart)"),
+      hint: t("Containers need this. Each one is stopped, moved with its volumes, and started again."),
+    }],
     confirm: t("Drain"),
-    run: () => startOperation("drain", { host: host.name }, t("{name} is empty.", host)),
+    run: ({ restart }) => startOperation("drain", { host: host.name, restart: Boolean(restart) }, t("{name} is empty.", host)),
   });
 }
 
 async function addHost() {
-  const { token, simulated } = (await nova0.post("/join-tokens")).join_token;
+  const { token, simulated, drivers } = (await nova0.post("/join-tokens")).join_token;
+  const join = simulated ? "nova0 join --fake" : `sudo nova0 join${drivers.length ? ` --auto-drivers ${drivers.join(",")}` : ""}`;
   ask({
     title: t("Add a host"),
     text: html`<p>${t("Install nova0 on the new machine, and run this command there in bash:")}</p>
-      <${Copyable} text=${`${simulated ? "nova0 join --fake" : "sudo nova0 join"} --daemon - <<< ${token}`} />
+      <${Copyable} text=${`${join} --daemon - <<< ${token}`} />
       <p>${t("The command works once, within an hour. Keep it secret until then. The host appears here when it has joined.")}</p>`,
   });
 }
@@ -73,6 +80,7 @@ function Host({ host, guests, drains }) {
     [t("Allocation ratios"), attempt(() => editRatios(host))],
   ];
   const canMove = (one) => isUp && !taskOf(one) && MOVABLE.includes(one.status);
+  const drivers = host.drivers.length > 0 && t("Drivers: {names}", { names: host.drivers.join(", ") });
   const allocated = (key, show) => `${show(host.allocated[key])} / ${show(host.allocatable[key])}`;
   return html`<section class="card ${isUp ? "" : "bad"}" aria-label=${host.name}>
     <div class="heading">
@@ -81,7 +89,7 @@ function Host({ host, guests, drains }) {
       ${!isEnabled && html`<${Badge} tone="busy">${drains.length ? t("Draining") : t("Disabled")}<//>`}
       <div class="buttons"><a href="#/hosts/${encodeURIComponent(host.name)}">${t("Graphs")}</a><${Menu} label=${t("More actions")} icon="more" items=${items.filter(Boolean)} /></div>
     </div>
-    <small>${[host.address, host.virt_type === "fake" ? t("simulated") : host.virt_type.toUpperCase(), host.disabled_reason].filter(Boolean).join(" · ")}</small>
+    <small>${[host.address, host.virt_type === "fake" ? t("simulated") : host.virt_type.toUpperCase(), drivers, host.disabled_reason].filter(Boolean).join(" · ")}</small>
     ${!isUp && html`<p class="problem">${t("Start the host, or run `nova0 up` on it. If it cannot be recovered, run `nova0 evacuate-host {name}`.", host)}</p>`}
     <${Operations} of=${drains} />
     <${Load} host=${host} />
@@ -169,9 +177,11 @@ export default function Hosts({ words: [name] }) {
 }
 
 function AllHosts() {
+  const migrations = useOperations("migrate-server");
   const actions = html`<button class="primary" onClick=${attempt(addHost)}>${t("Add a host")}</button>`;
   return html`<${Screen} title=${t("Hosts")} actions=${actions} same=${SAME}>
     <${Redundancy} />
+    <${Operations} of=${migrations} />
     ${loaded(useHosts(), (hosts) => hosts.length
       ? html`<${List} hosts=${hosts} />`
       : html`<${Empty} icon="hosts" title=${t("No hosts yet.")} text=${t("A host is a machine that runs servers. Add one to get its join command.")} />`)}

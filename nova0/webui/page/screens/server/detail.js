@@ -94,7 +94,7 @@ export function Server({ id, words: [tab = "", ...words] }) {
   const state = useData([{ kind: "servers", id }, "hosts"], async () => (isId ? compute.get(`/servers/${id}`).catch(unlessGone) : null));
   const troubles = useData([{ kind: "servers", id }, "hosts"], () => nova0.get("/troubles")).data?.troubles ?? [];
   const cells = useCells();
-  const running = useOperations("copy-server", UPDATE);
+  const running = useOperations("copy-server", "migrate-server", UPDATE);
   useDrivers();
   return loaded(state, (found) => {
     if (!found) {

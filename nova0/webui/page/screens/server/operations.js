@@ -181,9 +181,19 @@ export async function move([server]) {
   ask({
     title: t("Migrate {name}", server),
     text: movesLive(server) ? t("The server keeps running during the migration.") : t("The server's disk is copied. Afterwards, confirm or revert the migration."),
-    fields: [{ name: "host", label: t("Destination"), options: [["", t("Let the scheduler choose")], ...options], optional: true }],
+    fields: [
+      { name: "host", label: t("Destination"), options: [["", t("Let the scheduler choose")], ...options], optional: true },
+      volumesOf(server).length > 0 && {
+        name: "volumes",
+        type: "checkbox",
+        label: t("Move its volumes too"),
+        hint: t("This migration needs no confirmation. A container stays stopped until its volumes have moved."),
+      },
+    ],
     confirm: t("Migrate"),
-    run: ({ host }) => startMove(server, host || null),
+    run: ({ host, volumes }) => volumes
+      ? startOperation("migrate-server", { server_id: server.id, host: host || null, cold: !movesLive(server) })
+      : startMove(server, host || null),
   });
 }
 
