@@ -82,9 +82,7 @@ def upload(request: Request, id: str) -> None:
     service.set_payload(request, id, _decoded(data, content_type, request.header("Content-Encoding") or ""))
 
 
-@route(
-    "GET", "/secrets/<id>/payload", needs="member", sensitive=("payload", "secrets"), gives="*/*", query=_TRANSPORT_KEYS
-)
+@route("GET", "/secrets/<id>/payload", needs="member", gives="*/*", query=_TRANSPORT_KEYS)
 def payload(request: Request, id: str) -> Answer:
     data, stored = service.payload_of(request, id)
     for accepted in _accepted(request):

@@ -85,7 +85,7 @@ def reset_status(request: Request, backup_id: str) -> None:
     service.reset_status(request, backup_id, request.body["status"])
 
 
-@route("GET", f"{_ONE}/export_record", needs="admin", sensitive=("export_record",), returns=_EXPORT_RECORD_RESPONSE)
+@route("GET", f"{_ONE}/export_record", needs="admin", returns=_EXPORT_RECORD_RESPONSE)
 def export_record(request: Request, backup_id: str) -> dict[str, Any]:
     text = request.store.read(lambda: records.export(backups.get(backup_id, request.context)))
     return {"backup-record": {"backup_service": records.SERVICE, "backup_url": text}}

@@ -55,12 +55,12 @@ def delete_tld(request: Request, tld_id: str) -> None:
     administration.delete_tld(request, tld_id)
 
 
-@route("GET", "/tsigkeys", needs="admin", sensitive=("tsigkeys",), **listing.declared("tsigkeys", _KEY_FILTERS))
+@route("GET", "/tsigkeys", needs="admin", **listing.declared("tsigkeys", _KEY_FILTERS))
 def list_keys(request: Request) -> dict[str, Any]:
     return listing.page(request, "tsigkeys", TsigKeyRow, _KEY_FILTERS, partial(_key, request))
 
 
-@route("GET", "/tsigkeys/<tsigkey_id>", needs="admin", sensitive=("tsigkeys",), returns=RESOURCE)
+@route("GET", "/tsigkeys/<tsigkey_id>", needs="admin", returns=RESOURCE)
 def show_key(request: Request, tsigkey_id: str) -> dict[str, Any]:
     return _key(request, request.store.read(lambda: administration.find(TsigKeyRow, tsigkey_id)))
 
