@@ -14,6 +14,8 @@ READ_ONLY, NO_SETUID, NO_DEVICES, NO_SYMLINKS = 0x1, 0x2, 0x4, 0x200000
 SCRATCH = "/run/nova0-mounts"  # This directory has contents only in private namespaces.
 
 _OPEN_TREE, _MOVE_MOUNT, _MOUNT_SETATTR = 428, 429, 442  # These numbers are the same on all supported architectures.
+_FSOPEN, _FSCONFIG, _FSMOUNT = 430, 431, 432
+_SET_FLAG, _SET_STRING, _CREATE = 0, 1, 6
 _AT_FDCWD, _AT_EMPTY_PATH, _AT_RECURSIVE = -100, 0x1000, 0x8000
 _CLONE, _FROM_EMPTY_PATH, _TO_SYMLINKS, _ID_MAP, _DETACH = 0x1, 0x4, 0x10, 0x100000, 0x2
 _RECURSIVE, _PRIVATE, _SLAVE = 0x4000, 0x40000, 0x80000
@@ -57,6 +59,19 @@ def attach(tree: int, target: str) -> None:
     """Mount the result of `clone`, and close it."""
     _call("syscall", _MOVE_MOUNT, tree, b"", _AT_FDCWD, os.fsencode(target), _FROM_EMPTY_PATH | _TO_SYMLINKS)
     os.close(tree)
+
+
+def create(kind: str, options: dict[str, str | None]) -> int:
+    """Return a descriptor of a new file system that is mounted nowhere. An option without a value is a flag."""
+    context = _call("syscall", _FSOPEN, kind.encode(), 0)
+    try:
+        for name, value in options.items():
+            setting = (_SET_FLAG, name.encode(), None) if value is None else (_SET_STRING, name.encode(), value.encode())
+            _call("syscall", _FSCONFIG, context, *setting, 0)
+        _call("syscall", _FSCONFIG, context, _CREATE, None, None, 0)
+        return _call("syscall", _FSMOUNT, context, 0, 0)
+    finally:
+        os.close(context)
 
 
 def flush(file: int) -> None:

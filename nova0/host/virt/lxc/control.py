@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 from nova0.host.virt.lxc import disks as files
 from nova0.host.virt.lxc import helper
+from nova0.host.virt.lxc.disk_faults import DiskFaults
 from nova0.host.virt.supervised import machine
 from nova0.host.virt.supervised.driver import Guest, SupervisedDriver
 from nova0.objects.errors import DriverError
@@ -12,6 +15,10 @@ from nova0.system import programs
 
 class ContainerControl(SupervisedDriver):
     """This is the part of the driver that its volumes, snapshots and sessions use."""
+
+    def __init__(self, host: str, cluster_id: str, state_dir: Path, **addresses: str) -> None:
+        super().__init__(host, cluster_id, state_dir, **addresses)
+        self.disk_faults = DiskFaults(self)
 
     def lxc_command(self, command: str, guest: Guest) -> list[str]:
         return [
@@ -35,5 +42,7 @@ class ContainerControl(SupervisedDriver):
 
     def run_helper(self, guest: Guest, action: str, subject: str = "", timeout_s: float = files.TIMEOUT_S) -> None:
         """Apply a part of a running container's setup. `helper.main` lists the actions."""
+        if action in ("attach", "detach"):
+            self.disk_faults.refuse_if_waiting(guest)
         command = programs.python_module(helper.__name__)
         machine.run(*command, guest.directory, action, self.init_pid(guest), subject, timeout_s=timeout_s)

@@ -17,6 +17,7 @@ from nova0.host.virt.supervised.driver import Guest
 from nova0.objects.diagnostics import MAX_FILE_SYSTEMS, FileSystem, GuestCounters
 
 PORTS = "ports"  # start.sh reads this file, with both ends of the veth, the MAC address and the MTU of each port.
+FREEZER_V1 = "freezer.state"
 LOOP_MAJOR, SECTOR_BYTES = 7, 512
 _PAYLOAD = "/lxc.payload."  # The name of a container's cgroup begins with this.
 
@@ -48,8 +49,24 @@ def of_cgroup(membership: str, cgroups: Path = config.CGROUPS) -> tuple[int, int
 
 
 def freezer_of(guest: Guest) -> Path:
-    """Return the state file of a container's freezer in cgroup v1. Raise OSError or LookupError."""
-    return Path(f"{config.CGROUPS}/freezer{_cgroup_paths(_find_processes(guest)[1])['freezer']}/freezer.state")
+    """Return the file that freezes a running container. Raise OSError or LookupError."""
+    if "freezer" in (paths := _cgroup_paths(_find_processes(guest)[1])):
+        return Path(f"{config.CGROUPS}/freezer{paths['freezer']}/{FREEZER_V1}")
+    return Path(f"{config.CGROUPS}{paths['']}/cgroup.freeze")
+
+
+def failed_file_systems(guest: Guest) -> list[str]:
+    """Return the paths of the writable file systems in which ext4 has found an error. Raise OSError or LookupError.
+
+    The mount flags cannot tell this, because recent kernels refuse all writes without changing them.
+    """
+    setup, failed = Setup.of(guest), []
+    for directory, path, id in _mount_points(guest, _find_processes(guest)[0], setup):
+        with suppress(OSError):  # The volume is being attached or detached.
+            device = os.path.basename(os.readlink(f"/sys/dev/block/{_loop_device(directory, id)}"))
+            if int(_text(f"/sys/fs/ext4/{device}/errors_count")) and not (id and setup.volumes[id].read_only):
+                failed.append(path)
+    return failed
 
 
 def memory_cgroup_of(guest: Guest) -> Path:
@@ -72,13 +89,11 @@ def _cgroup_paths(membership: str) -> dict[str, str]:
 def _read(guest: Guest, traffic: dict[str, tuple[int, int]]) -> GuestCounters:
     script, membership = _find_processes(guest)
     vcpus, cpu_ns, memory = of_cgroup(membership)
-    mounts = [_mount(f"/proc/{script}/root{helper.LXC_PATH}/rootfs", "/", None)]
-    for id, volume in Setup.of(guest).volumes.items():
+    root, *volumes = _mount_points(guest, script, Setup.of(guest))
+    mounts = [_mount(*root)]
+    for volume in volumes:
         with suppress(OSError, ValueError):  # The volume is being attached or detached.
-            # Testing the lock would make a concurrent mount believe that the volume is already mounted.
-            pid = int(_text(f"{guest.directory}/{volume_mount.lock_name(id)}"))
-            if os.path.samefile(f"/proc/{pid}/cwd", guest.directory):
-                mounts.append(_mount(f"/proc/{pid}/root{volume_mount.MOUNTED}", volume.path, id))
+            mounts.append(_mount(*volume))
     taps = [line.split()[1] for line in _text(f"{guest.directory}/{PORTS}").splitlines()]
     nics = [traffic[tap] for tap in taps if tap in traffic]
     return GuestCounters(
@@ -92,6 +107,18 @@ def _read(guest: Guest, traffic: dict[str, tuple[int, int]]) -> GuestCounters:
         file_systems=tuple(one for one, _ in mounts[:MAX_FILE_SYSTEMS]),
         volumes=tuple((one.attachment_id, *io) for one, io in mounts if one.attachment_id),
     )
+
+
+def _mount_points(guest: Guest, script: int, setup: Setup) -> list[tuple[str, str, str | None]]:
+    """Return the host's directory, the container's path and the attachment of the root disk and of each volume."""
+    found: list[tuple[str, str, str | None]] = [(f"/proc/{script}/root{helper.LXC_PATH}/rootfs", "/", None)]
+    for id, volume in setup.volumes.items():
+        with suppress(OSError, ValueError):  # The volume is being attached or detached.
+            # Testing the lock would make a concurrent mount believe that the volume is already mounted.
+            pid = int(_text(f"{guest.directory}/{volume_mount.lock_name(id)}"))
+            if os.path.samefile(f"/proc/{pid}/cwd", guest.directory):
+                found.append((f"/proc/{pid}/root{volume_mount.MOUNTED}", volume.path, id))
+    return found
 
 
 def _find_processes(guest: Guest) -> tuple[int, str]:
@@ -110,13 +137,18 @@ def _children(pid: int) -> Iterator[int]:
 
 def _mount(directory: str, path: str, attachment_id: str | None) -> tuple[FileSystem, tuple[int, int]]:
     """Return the file system on a loop device, and the bytes that were read from and written to that device."""
-    device, space = os.stat(directory).st_dev, os.statvfs(directory)
+    io, space = _text(f"/sys/dev/block/{_loop_device(directory, attachment_id)}/stat").split(), os.statvfs(directory)
+    return FileSystem.of(path, space, attachment_id), (int(io[2]) * SECTOR_BYTES, int(io[6]) * SECTOR_BYTES)
+
+
+def _loop_device(directory: str, attachment_id: str | None) -> str:
+    """Return MAJOR:MINOR of the loop device that is mounted on a directory. Raise OSError."""
+    device = os.stat(directory).st_dev
     if os.major(device) != LOOP_MAJOR and attachment_id is None:
         device = int(_text(directory + overlay.DEVICE_SUFFIX))
     if os.major(device) != LOOP_MAJOR:
         raise FileNotFoundError(directory)
-    io = _text(f"/sys/dev/block/{LOOP_MAJOR}:{os.minor(device)}/stat").split()
-    return FileSystem.of(path, space, attachment_id), (int(io[2]) * SECTOR_BYTES, int(io[6]) * SECTOR_BYTES)
+    return f"{LOOP_MAJOR}:{os.minor(device)}"
 
 
 def _traffic() -> dict[str, tuple[int, int]]:

@@ -26,7 +26,7 @@ from nova0.system.threads import offload
 LOG = logging.getLogger(__name__)
 SCRATCH = "backup.img"
 MIN_FREE_BYTES = 256 << 20  # The container keeps writing to the same file system.
-CHECK_INTERVAL_S = 0.5
+CHECK_INTERVAL_S, EXIT_TIMEOUT_S = 0.5, 30.0
 
 
 class Answer(msgspec.Struct):
@@ -72,10 +72,9 @@ class LiveCopy:
     def close(self) -> None:
         """End the program. Do not wait for that after a complete copy, because the container may still be paused."""
         self._socket.close()
-        if self._is_complete:
-            gevent.spawn(self._process.wait)
-        else:
-            self._process.wait()
+        exiting = gevent.spawn(self._process.wait)
+        if not self._is_complete:
+            exiting.join(EXIT_TIMEOUT_S)  # The program cannot exit while it flushes a disk that waits for space.
 
 
 class DiskCopies:
@@ -92,9 +91,15 @@ class DiskCopies:
             yield
             return
         scratch, step = guest.directory / SCRATCH, f"preparing a copy of the disk of guest {guest.uuid}"
+
+        def check_disks() -> None:
+            check()
+            self._driver.disk_faults.refuse_if_waiting(guest)
+
         with self._driver.step(step):
+            self._driver.disk_faults.refuse_if_waiting(guest)
             offload(scratch.unlink, missing_ok=True)
-            running = self._prepared[guest.uuid] = LiveCopy(disk, scratch, check)
+            running = self._prepared[guest.uuid] = LiveCopy(disk, scratch, check_disks)
         try:
             with self._driver.step(step):
                 _log(guest, running.wait(), guest.is_paused)
@@ -121,8 +126,9 @@ class DiskCopies:
             offload(scratch.unlink, missing_ok=True)
 
     def _finish(self, guest: Guest, running: LiveCopy) -> None:
+        self._driver.disk_faults.refuse_if_waiting(guest)
         if not guest.is_paused:
-            flush(guest)  # The pause flushes the volumes too, and now finds little to write.
+            flush(self._driver, guest)  # The pause flushes the volumes too, and now finds little to write.
         with self._driver.paused_for_copy(guest):
             answer = running.finish()
         _log(guest, answer, was_paused=True)

@@ -18,7 +18,7 @@ import msgspec
 
 from nova0.disk_image import layout
 from nova0.host.disk import ownership
-from nova0.host.virt.lxc import overlay, tar_filter
+from nova0.host.virt.lxc import overlay, root_disk, tar_filter
 from nova0.host.virt.lxc.helper import LXC_PATH
 from nova0.host.virt.supervised import machine
 from nova0.host.virt.supervised.driver import GIB
@@ -109,12 +109,17 @@ def mount_command(disk: Path, owner: int, mode: str) -> str:
     return shlex.join([*programs.python_module(overlay.__name__), str(disk), str(image), str(owner), mode])
 
 
+def root_mount_command(disk: Path, owner: int, mode: str) -> str:
+    """Return a shell command that mounts an existing disk of either layout. The mode is `read` or `write`."""
+    return mount_command(disk, owner, mode) or shlex.join([*programs.python_module(root_disk.__name__), str(disk), mode])
+
+
 def pack(disk: Path, target: Path, owner: int) -> None:
     """Write the files of a disk or of a shared image as a tar archive."""
     if disk.suffix == IMAGE_SUFFIX:
         _confined(_mount(disk, "ro"), overlay.IMAGE_OWNER, os.devnull, target, "--create", "root")
     else:
-        _confined(mount_command(disk, owner, "read") or _mount(disk), owner, os.devnull, target, "--create", ".")
+        _confined(root_mount_command(disk, owner, "read"), owner, os.devnull, target, "--create", ".")
 
 
 def repack(source: Path, disk: Path, size_gb: int, owner: int) -> None:
@@ -129,7 +134,7 @@ def repack(source: Path, disk: Path, size_gb: int, owner: int) -> None:
 
 def read(disk: Path, owner: int, *paths: str) -> list[str]:
     """Return the beginning of each text file, or an empty text for one that does not exist."""
-    mount = mount_command(disk, owner, "read") or _mount(disk)
+    mount = root_mount_command(disk, owner, "read")
     return _confined(mount, owner, os.devnull, "/dev/stdout", "--read", *paths).split("\0")[:-1]
 
 

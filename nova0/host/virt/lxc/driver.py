@@ -11,6 +11,7 @@ import shutil
 import socket
 import tempfile
 import time
+import dataclasses
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, suppress
 from functools import partial
@@ -24,8 +25,9 @@ from msgspec.structs import replace
 from nova0.disk_image import layout
 from nova0.drivers.findings import Look
 from nova0.host.shares import devices, sources, usb
-from nova0.host.virt.driver import GuestDisks, disk_name
+from nova0.host.virt.driver import Found, GuestDisks, disk_name
 from nova0.host.virt.lxc import application, config, counters, disk_copies, helper, images, out_of_memory
+from nova0.host.virt.lxc import disk_server, root_disk
 from nova0.host.virt.lxc import disks as files
 from nova0.host.virt.lxc.control import ContainerControl
 from nova0.host.virt.lxc.sessions import ContainerConsoles
@@ -44,6 +46,7 @@ from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
 from nova0.objects.network.topology import Port
 from nova0.objects.share import DIRECTORY, USB
+from nova0.objects.states import PowerState
 from nova0.system import atomic_file, programs
 from nova0.system.packages import install_hint
 from nova0.system.threads import offload
@@ -141,11 +144,25 @@ class LxcDriver(ContainerControl):
         with self.step("reading the version of LXC"):
             self._version = _lxc_version()
         for guest in self._guests.values():
+            self.disk_faults.adopt(guest)
             with suppress(OSError):
                 disk_copies.remove_scratch_files(guest)
         if not disk_copies.can_trace():
             notes.append("the kernel has no tracefs, so a backup or snapshot pauses a container for its whole copy")
+        if not os.path.exists(disk_server.FUSE):
+            notes.append(f"{disk_server.FUSE} is missing, so containers lose writes on a full disk: run modprobe fuse")
         return notes
+
+    def close(self) -> None:
+        super().close()
+        self.disk_faults.close()
+
+    def find(self, uuid: str) -> Found | None:
+        """Show a container as paused while its disks wait. The driver resumes it, so `disk_error` is not set."""
+        found, reason = super().find(uuid), self.disk_faults.reason(uuid)
+        if found and reason and found.power_state == PowerState.RUNNING:
+            return dataclasses.replace(found, power_state=PowerState.PAUSED, reason=reason)
+        return found
 
     def host_state(self) -> HostState:
         return machine.state(self.host, self.state_dir, "LXC", self._version, CONTAINER)
@@ -207,7 +224,7 @@ class LxcDriver(ContainerControl):
                 )
                 atomic_file.write(guest.directory / application.USER_CONFIG, text, sync=False)
             setup.save(guest)
-            self._write_scripts(guest, setup)
+            self._write_scripts(guest)
             started.unlink(missing_ok=True)
             (guest.directory / "delay").unlink(missing_ok=True)  # A new start forgets the backoff of a crash loop.
         try:
@@ -216,10 +233,9 @@ class LxcDriver(ContainerControl):
             if not (setup.is_application and started.exists()):  # An application may finish at once.
                 raise
 
-    def _write_scripts(self, guest: Guest, setup: Setup) -> None:
+    def _write_scripts(self, guest: Guest) -> None:
         """Write the commands that start.sh runs. A restored snapshot may have changed the layout of the disk."""
-        disk = guest.directory / setup.disk
-        mount = files.mount_command(disk, self.first_id_of(guest), "write") if setup.disk else ""
+        mount = files.root_mount_command(_root_disk(guest), self.first_id_of(guest), "write")
         stop = f"exec {shlex.join(programs.python_module(out_of_memory.__name__))}\n"
         for name, text in (("overlay", mount), ("stop-hook", stop)):
             if not (path := guest.directory / name).exists() or path.read_text() != text:
@@ -238,8 +254,9 @@ class LxcDriver(ContainerControl):
             files.release_images(guest.directory)
 
     def start_timeout_s(self, guest: Guest) -> float:
-        """Allow for the file system check of large volumes."""
-        return files.TIMEOUT_S if Setup.of(guest).volumes else super().start_timeout_s(guest)
+        """Allow for the file system check of large volumes, and for the repair of the root disk."""
+        is_checked = Setup.of(guest).volumes or root_disk.has_errors(str(_root_disk(guest)))
+        return files.TIMEOUT_S if is_checked else super().start_timeout_s(guest)
 
     def copy_disk(self, guest: Guest, disk: Path, target: Path) -> None:
         files.pack(disk, target, self.first_id_of(guest))
@@ -313,6 +330,7 @@ class LxcDriver(ContainerControl):
         return 0 <= os.stat(node).st_uid - self.first_id_of(guest) < config.IDS
 
     def tend(self) -> None:
+        self.disk_faults.check(list(self._guests.values()))
         self._images.clean()
         for guest in [one for one in self._guests.values() if one.monitor]:
             with suppress(OSError, LookupError, ValueError):  # The container is starting or stopping.
@@ -320,7 +338,7 @@ class LxcDriver(ContainerControl):
 
     def troubles(self) -> list[Trouble]:
         since = time.time() - OOM_ISSUE_S
-        return super().troubles() + [
+        return [*super().troubles(), *self.disk_faults.troubles()] + [
             Trouble(what=f"container {uuid} ran {out_of_memory.WHAT}", remedy=remedy, server=uuid)
             for uuid, guest in self._guests.items()
             if (remedy := out_of_memory.remedy_if_recent(guest.directory, since))
@@ -352,16 +370,23 @@ class LxcDriver(ContainerControl):
         )
 
     def kill(self, guest: Guest) -> None:
+        self.disk_faults.abandon(guest)
         with suppress(OSError):  # This file suspends the restart policy.
             atomic_file.write(guest.directory / monitor.STOPPING, b"", sync=False)
         self._lxc("stop", guest, "--kill")
 
     def set_paused(self, guest: Guest, is_paused: bool) -> None:
-        with suppress(OSError, LookupError):  # Only cgroup v1 has this file.
-            _set_freezer(counters.freezer_of(guest), "FROZEN" if is_paused else "THAWED")
+        self.disk_faults.notice(guest)
+        if self.disk_faults.reason(guest.uuid):  # It is frozen until its disks work, and its markers then decide.
+            if is_paused and (guest.is_being_copied or not guest.is_paused):
+                raise DriverError(f"the container is {self.disk_faults.reason(guest.uuid)}")
+            return
+        with suppress(OSError, LookupError):  # The container is between two starts.
+            if (freezer := counters.freezer_of(guest)).name == counters.FREEZER_V1:
+                _set_freezer(freezer, "FROZEN" if is_paused else "THAWED")
         self._lxc("freeze" if is_paused else "unfreeze", guest)
         if is_paused:
-            flush(guest)
+            flush(self, guest)
 
     def attach_interface(self, instance: Instance, port: Port) -> None:
         guest = self.guest(instance.uuid)
@@ -395,6 +420,7 @@ class LxcDriver(ContainerControl):
 
     def stopped(self, guest: Guest) -> None:
         """Delete the veth pairs that the kernel would delete only later, and take back the shared devices."""
+        self.disk_faults.abandon(guest)
         devices.update(guest.uuid, {})
         was_requested = self._stop_requests.pop(guest.uuid, None) is not None or guest.is_killed
         if not was_requested and (remedy := out_of_memory.remedy_if_recent(guest.directory, time.time() - OOM_CAUSE_S)):
@@ -406,6 +432,11 @@ class LxcDriver(ContainerControl):
         for node in _usb_nodes(guest):
             if self._owns(guest, node):
                 os.chown(node, 0, -1)
+
+
+def _root_disk(guest: Guest) -> Path:
+    """Return the disk that start.sh gets as its first argument."""
+    return guest.directory / guest.definition.command[len(files.PRIVATE_MOUNTS) + 1]
 
 
 def _set_freezer(file: Path, state: str) -> None:

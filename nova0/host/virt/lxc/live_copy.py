@@ -17,7 +17,7 @@ import sys
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from nova0.host.virt.lxc.namespaces import run
+from nova0.host.virt.lxc import root_disk
 from nova0.host.virt.lxc.write_trace import Range, WriteTrace
 from nova0.system import mounts
 
@@ -155,12 +155,12 @@ def _copy_while_running(root: int, mirror: Mirror, trace: WriteTrace) -> int:
 def _mount(disk: str) -> int:
     """Return a descriptor of the disk's root directory.
 
-    mount finds the container's loop device, so this is the file system that the container uses. The mount also keeps
+    The mount uses the container's loop device, so this is the file system that the container uses. It also keeps
     that device while the container reboots.
     """
     mounts.enter_private_namespace()
     os.mkdir(_MOUNT_POINT)
-    run("mount", "-t", "ext4", "-o", "loop,nodev,nosuid,discard,noinit_itable", disk, _MOUNT_POINT)
+    root_disk.mount(disk, _MOUNT_POINT, for_container=False)
     return os.open(_MOUNT_POINT, os.O_RDONLY | os.O_DIRECTORY)
 
 

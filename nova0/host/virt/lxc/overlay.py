@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import sys
 
+from nova0.host.virt.lxc import root_disk
 from nova0.host.virt.lxc.namespaces import run
 from nova0.system import mounts
 from nova0.system.container_ids import IDS
@@ -30,7 +31,7 @@ def _mount(disk: str, image: str, first_id: int, mode: str, target: str) -> None
     own, unmapped, lower = (f"{target}.{name}" for name in ("disk", "unmapped", "image"))
     for path in (own, unmapped, lower):
         os.mkdir(path, 0o700)
-    run("mount", "-t", "ext4", "-o", "loop,nodev,discard,noinit_itable", disk, own)
+    root_disk.mount(disk, own, for_container=mode == "write")
     run("mount", "-t", "ext4", "-o", "loop,nodev,ro", image, unmapped)  # All containers get the same loop device.
     root = os.open(f"{unmapped}/root", os.O_PATH)
     mounts.attach(mounts.clone(root, user_namespace=_id_mapping(first_id)), lower)

@@ -6,7 +6,7 @@ lxcpath=$2 name=${PWD##*/}
 mkdir -p "$lxcpath"
 mount -t tmpfs -o mode=755 lxc "$lxcpath"
 mkdir "$lxcpath/$name" "$lxcpath/rootfs"
-# mount reuses the file's loop device if there is one, so the file system can never be mounted twice.
+# The file has the command for either layout. It is empty or missing if an earlier release has started the container.
 if [ -s overlay ]; then
     eval "$(cat overlay)" '"$lxcpath/rootfs"'
 else

@@ -1,7 +1,8 @@
 """Mounts the ext4 file system of a volume in a container, from a helper program. See decision 60.
 
-qemu-storage-daemon presents the volume's connector as a file, which becomes a loop device. A background process holds
-the attachment's lock until the file system is unmounted everywhere, and so until all of its data is written.
+qemu-storage-daemon presents the volume's connector as a file, which a disk server presents as a loop device. A
+background process holds the attachment's lock until the file system is unmounted everywhere, and so until all of its
+data is written.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from nova0.host.virt.lxc import volume_files
+from nova0.host.virt.lxc import disk_server, loop_devices, volume_files
 from nova0.host.virt.lxc.namespaces import Container, run
 from nova0.system import mounts
 from nova0.system.container_ids import MAX_ID
@@ -52,8 +53,12 @@ def mount(container: Container, attachment_id: str, setup: dict[str, Any]) -> No
         _check(volume["read_only"], setup)
         os.mkdir(MOUNTED)
         os.mkdir(MAPPED)
-        options = "loop,nodev,errors=remount-ro,noinit_itable," + ("ro,noload" if volume["read_only"] else "rw")
-        run("mount", "-t", "ext4", "-o", options, DISK, MOUNTED)
+        options = "nodev,errors=remount-ro,noinit_itable," + ("ro,noload" if volume["read_only"] else "rw")
+        device = disk_server.attach(DISK, os.path.basename(os.getcwd()), attachment_id, read_only=volume["read_only"])
+        try:
+            run("mount", "-t", "ext4", "-o", options, loop_devices.path_of(device), MOUNTED)
+        finally:
+            os.close(device)
         root = os.open(MOUNTED, os.O_PATH)
         try:
             mounts.attach(mounts.clone(root, user_namespace=container.namespace("user")), MAPPED)
@@ -124,7 +129,7 @@ def _head() -> bytes:
 
 def _release(daemon: int) -> None:
     for path in (MAPPED, MOUNTED, DISK):
-        while _is_busy(path):  # The loop device keeps DISK open while any namespace has the file system.
+        while _is_busy(path):  # The disk server keeps DISK open while any namespace has the file system.
             time.sleep(POLL_INTERVAL_S)
     with suppress(ProcessLookupError):
         signal.pidfd_send_signal(daemon, signal.SIGTERM)

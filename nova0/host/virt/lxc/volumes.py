@@ -9,6 +9,7 @@ import signal
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 
 import gevent
 import msgspec
@@ -56,11 +57,12 @@ def mount_of(volume: AttachedVolume, socket: VolumeSource) -> VolumeMount:
     return VolumeMount(str(socket), path, volume.read_only, CONF.volume_reconnect_delay_s, limits, volume.copies_files)
 
 
-def flush(guest: Guest) -> None:
-    """Write the cached data of a container's volumes."""
+def flush(driver: ContainerControl, guest: Guest) -> None:
+    """Write the cached data of a container's volumes. Raise DriverError if its disks wait."""
     for id in Setup.of(guest).volumes:
         if pid := _mounted_by(guest, id):
-            machine.run("sync", "--file-system", f"/proc/{pid}/root{volume_mount.MOUNTED}")
+            sync = partial(machine.run, "sync", "--file-system", f"/proc/{pid}/root{volume_mount.MOUNTED}")
+            driver.disk_faults.run_unless_waiting(guest, sync)
 
 
 def _mounted_by(guest: Guest, attachment_id: str) -> int:
@@ -132,7 +134,7 @@ class ContainerVolumes(GuestVolumes):
 
     def freeze(self, uuid: str) -> bool:
         """Write the cached data, and return False because the container keeps writing."""
-        flush(self._driver.guest(uuid))
+        flush(self._driver, self._driver.guest(uuid))
         return False
 
     def thaw(self, uuid: str) -> None:
