@@ -1,4 +1,4 @@
-"""Provides a small ext4 file system that a test can fill. Its blocks are only allocated, so the real disk stays free."""
+"""Provides a small ext4 file system that a test can fill without using space on the real disk."""
 
 import os
 import subprocess

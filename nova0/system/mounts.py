@@ -66,7 +66,9 @@ def create(kind: str, options: dict[str, str | None]) -> int:
     context = _call("syscall", _FSOPEN, kind.encode(), 0)
     try:
         for name, value in options.items():
-            setting = (_SET_FLAG, name.encode(), None) if value is None else (_SET_STRING, name.encode(), value.encode())
+            setting = (
+                (_SET_FLAG, name.encode(), None) if value is None else (_SET_STRING, name.encode(), value.encode())
+            )
             _call("syscall", _FSCONFIG, context, *setting, 0)
         _call("syscall", _FSCONFIG, context, _CREATE, None, None, 0)
         return _call("syscall", _FSMOUNT, context, 0, 0)

@@ -17,7 +17,7 @@ from test_image_quotas import MIB
 
 from nova0.controller import tls
 from nova0.controller.image import storage
-from nova0.system import atomic_file
+from nova0.system import atomic_file, free_space
 from tests.waiting import wait_until
 
 
@@ -77,9 +77,10 @@ def test_no_second_upload_begins_while_the_first_is_being_recorded(cloud, monkey
 
 def test_bytes_of_unknown_length_leave_room_for_the_store(cloud, web, monkeypatch):
     folder, usage = storage.folder(cloud.services.state_dir), shutil.disk_usage("/")
+    reserve = max(64 * MIB, free_space.reserve_of(usage.total))
 
     def small_disk(_):
-        return usage._replace(free=66 * MIB - sum(part.stat().st_size for part in folder.glob("*.part")))
+        return usage._replace(free=reserve + 2 * MIB - sum(part.stat().st_size for part in folder.glob("*.part")))
 
     monkeypatch.setattr(shutil, "disk_usage", small_disk)
     image = make(cloud.demo)

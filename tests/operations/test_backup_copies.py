@@ -25,6 +25,7 @@ from nova0.host.virt.fake import FakeDriver
 from nova0.objects import oci
 from nova0.objects.backup_copy import TEST_PROJECT
 from nova0.objects.errors import DriverError
+from nova0.system import free_space
 from tests.operations import checker
 from tests.operations.client import HOST
 from tests.operations.recovery import client
@@ -46,7 +47,6 @@ pytestmark = pytest.mark.skipif(
 def backups(repository, monkeypatch):  # noqa: F811
     for module in (client_copies, restore_copy, workflow):
         monkeypatch.setattr(module, "POLL_INTERVAL_S", 0.02)
-    monkeypatch.setattr(client_copies, "RESERVE_BYTES", 0)
     return repository
 
 
@@ -223,8 +223,8 @@ def test_obstacles_are_not_tested_and_damage_fails(world, backups, monkeypatch):
     with staging_area.reserved(world.controller_dir):
         not_tested("another restore is running")
     with monkeypatch.context() as patch:
-        patch.setattr(client_copies, "RESERVE_BYTES", 1 << 60)
-        not_tested("GiB are free")
+        patch.setattr(free_space, "reserve_of", lambda total: total)
+        not_tested("iB are free")
     with monkeypatch.context() as patch:
         patch.setattr(FakeDriver, "start", refuse)
         not_tested("could not be restored and started")

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import os
 import re
-from types import SimpleNamespace
 
 import pytest
 
 from nova0.controller.compute import backup_health
 from nova0.controller.image import catalogue
-from nova0.host.operations import disks
 from nova0.mesh.errors import StreamBroken
 from nova0.mesh.streams import contents
+from nova0.system import free_space
 from tests.operations.cases import CASES, ready_for
 from tests.operations.client import HOST
 
@@ -152,10 +151,10 @@ def test_a_server_whose_image_is_gone_is_not_offloaded(world, option):
 
 def test_a_copy_that_would_fill_its_host_is_not_begun(world, monkeypatch):
     server = world.boot(host="lab1")
-    monkeypatch.setattr(disks, "shutil", SimpleNamespace(disk_usage=lambda path: SimpleNamespace(free=1)))
+    monkeypatch.setattr(free_space, "reserve_of", lambda total: total)
     asked = world.act(server, "createImage", {"name": "large"})
     assert world.rested(server)["status"] == "ACTIVE"
-    assert re.search("export: lab1: .*not enough space for a copy: free space", world.outcome(asked)[1])
+    assert re.search("export: lab1: .*not enough space for a copy: .* are free: free space", world.outcome(asked)[1])
 
 
 def test_a_plan_is_a_health_issue_from_a_failure_to_the_next_success_and_while_it_is_overdue(

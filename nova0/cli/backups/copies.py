@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -12,10 +11,10 @@ from uuid import uuid4
 
 from msgspec.structs import replace
 
-from nova0.cli.backups import disk_files, staging_area
+from nova0.cli.backups import disk_files, restore_space, staging_area
 from nova0.cli.backups.client import Client
 from nova0.cli.backups.manifest import Blob, Manifest, ServerBackup, VolumeBackup
-from nova0.cli.backups.repository import BLOCK_BYTES, Repository
+from nova0.cli.backups.repository import Repository
 from nova0.cli.failure import Failure
 from nova0.controller.data_files import staging
 from nova0.disk_image.layout import ROOT_TAR
@@ -27,7 +26,6 @@ from nova0.objects.volume import Volume, VolumeLabel
 
 POLL_INTERVAL_S = 0.2
 GIB = 1 << 30
-RESERVE_BYTES = GIB  # The controller's database is on the disk that has the staged files.
 
 
 class StagedDisk(NamedTuple):
@@ -51,7 +49,7 @@ class Copy:
         """Return the final status, and what the copy does not get. Raise Failure, MeshError or OSError."""
         client.ask("recovery.check_copy", order=self.order)
         with staging_area.reserved(state_path):
-            self._require_space(staging.directory(state_path))
+            restore_space.require(state_path, [self._with_place(disk) for disk in self.disks])
             for number, disk in enumerate(self.disks, 1):
                 show(f"reading disk {number} of {len(self.disks)}")
                 path = staging.path(state_path, disk.new_id, disk.device)
@@ -60,13 +58,12 @@ class Copy:
             _wait(client, workflow, show, lambda status: not status.needs_files)
         return _wait(client, workflow, show, lambda status: status.finished), left_out
 
-    def _require_space(self, directory: Path) -> None:
-        """Allow for each disk twice: during its conversion, and later on a host that is this machine."""
-        needed = 2 * sum(min(one.blob.size, len(one.blob.blocks) * BLOCK_BYTES) for one in self.disks) + RESERVE_BYTES
-        if (free := shutil.disk_usage(directory).free) < needed:
-            raise Failure(
-                f"the copy needs {needed / GIB:.1f} GiB in {directory.parent}, but only {free / GIB:.1f} GiB are free"
-            )
+    def _with_place(self, disk: StagedDisk) -> restore_space.Disk:
+        """Assume that the copy is created where the original was."""
+        if volume := self.order.volumes.get(disk.new_id):
+            return restore_space.Disk(disk.blob, disk.disk_format, volume.host, volume.volume.backend)
+        assert self.order.server
+        return restore_space.Disk(disk.blob, disk.disk_format, self.order.server.saved.host)
 
 
 def of_server(manifest: Manifest, server_id: str, name: str, test_timeout_s: float | None = None) -> Copy:

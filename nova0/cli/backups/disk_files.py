@@ -10,12 +10,15 @@ from pathlib import Path
 
 from nova0.cli.failure import Failure
 from nova0.objects.backup import Extent
-from nova0.system import atomic_file
+from nova0.system import atomic_file, free_space
 from nova0.system.packages import install_hint
 
 
 def write(path: Path, size: int, extents: Iterable[Extent], disk_format: str = "raw") -> None:
-    """Create a file of mode 0600, completely or not at all. A qcow2 file is converted from a sparse raw file."""
+    """Create a file of mode 0600, completely or not at all. A qcow2 file is converted from a sparse raw file.
+
+    Raise NotEnoughSpace before the file would use the reserve of its file system.
+    """
     if disk_format != "qcow2":
         _write_raw(path, size, extents, sync=True)
         return
@@ -24,6 +27,7 @@ def write(path: Path, size: int, extents: Iterable[Extent], disk_format: str = "
     with tempfile.TemporaryDirectory(prefix=".nova0-", dir=path.absolute().parent) as scratch:
         raw, converted = Path(scratch) / "raw", Path(scratch) / "qcow2"
         _write_raw(raw, size, extents, sync=False)
+        free_space.require(f"the conversion of {path.name}", (converted, free_space.allocated(raw)))
         converted.touch(0o600)
         command = ["qemu-img", "convert", "-f", "raw", "-O", "qcow2", str(raw), str(converted)]
         done = subprocess.run(command, capture_output=True, text=True, check=False)
@@ -35,6 +39,7 @@ def write(path: Path, size: int, extents: Iterable[Extent], disk_format: str = "
 def _write_raw(path: Path, size: int, extents: Iterable[Extent], *, sync: bool) -> None:
     with atomic_file.writing(path, sync=sync) as file:
         for extent in extents:
+            free_space.require(path.name, (path.absolute().parent, len(extent.data)))
             file.seek(extent.offset)
             file.write(extent.data)
         file.truncate(size)

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from nova0.cli import terminal
-from nova0.cli.backups import copies, disk_files, staging_area
+from nova0.cli.backups import copies, disk_files, restore_space, staging_area
 from nova0.cli.backups.client import Client, find, title
 from nova0.cli.backups.manifest import Blob, Manifest
 from nova0.cli.backups.repository import Repository
@@ -24,6 +24,7 @@ from nova0.controller.recovery import archive
 from nova0.deprecation import warn_user
 from nova0.mesh.errors import MeshError
 from nova0.objects.backup import ROOT_DEVICE, Item, OperationStatus, SavedServer
+from nova0.system import free_space
 
 POLL_INTERVAL_S = 0.2
 
@@ -35,14 +36,17 @@ def unpack_controller(
     manifest = repository.manifest(repository.up_to(backup)[0])
     disk_files.write(into / "tar", manifest.controller.size, repository.extents(manifest.controller))
     unpacked = archive.unpack(into / "tar", into, state_path, progress)
+    missing: list[tuple[str, Path, Blob]] = []
     for id, blob in manifest.images.items():
         if not pins.keep_as(storage.path(state_path, id), into / archive.IMAGES / id):
-            progress("unpack", f"image {id}")
-            disk_files.write(into / archive.IMAGES / id, blob.size, repository.extents(blob))
+            missing.append((f"image {id}", into / archive.IMAGES / id, blob))
     for name, blob in manifest.data_files().items():
         if not pins.keep_as(state_path / name, into / name):
-            progress("unpack", "data files")
-            disk_files.write(into / name, blob.size, repository.extents(blob))
+            missing.append(("data files", into / name, blob))
+    free_space.require("the images and data files", (into, sum(restore_space.data_bytes(one) for *_, one in missing)))
+    for what, path, blob in missing:
+        progress("unpack", what)
+        disk_files.write(path, blob.size, repository.extents(blob))
     return unpacked
 
 
@@ -187,8 +191,10 @@ class DiskRestore:
         result["notes"] += [
             f"{title(one)} is no longer attached, and was not restored" for one in volumes if one.id not in attached
         ]
+        volume_disks = [restore_space.of_volume(manifest.volumes[one.id]) for one in replaced]
         try:
-            with self._staged(item, server.disks, server.disk_format):
+            with self._staged([*restore_space.of_server(server, current.host), *volume_disks]):
+                self._stage(item, server.disks, server.disk_format)
                 for one in replaced:
                     self._stage(one, {ROOT_DEVICE: manifest.volumes[one.id].disk}, "qcow2")
                 operation = self._client.ask(
@@ -199,7 +205,7 @@ class DiskRestore:
                     volumes=[manifest.volumes[one.id].saved for one in replaced],
                 )
                 self._wait(item, operation)
-        except (MeshError, Failure) as error:
+        except (MeshError, Failure, OSError) as error:
             result["error"] = str(error)
 
     def _lost(self, items: list[Item]) -> list[Item]:
@@ -216,11 +222,13 @@ class DiskRestore:
         try:
             if item.kind == "volume":
                 volume = manifest.volumes[item.id]
-                with self._staged(item, {ROOT_DEVICE: volume.disk}, "qcow2"):
+                with self._staged([restore_space.of_volume(volume)]):
+                    self._stage(item, {ROOT_DEVICE: volume.disk}, "qcow2")
                     self._wait(item, self._client.ask("recovery.restore_volume", saved=volume.saved))
                 return
             server = manifest.servers[item.id]
-            with self._staged(item, server.disks, server.disk_format):
+            with self._staged(restore_space.of_server(server)):
+                self._stage(item, server.disks, server.disk_format)
                 operation, result["notes"] = self._client.ask(
                     "recovery.restore_server",
                     saved=server.saved,
@@ -228,13 +236,14 @@ class DiskRestore:
                     firmware=server.firmware,
                 )
                 self._wait(item, operation)
-        except (MeshError, Failure) as error:
+        except (MeshError, Failure, OSError) as error:
             result["error"] = str(error)
 
     @contextmanager
-    def _staged(self, item: Item, disks: dict[str, Blob], disk_format: str) -> Iterator[None]:
+    def _staged(self, disks: list[restore_space.Disk]) -> Iterator[None]:
+        """Reserve the staging area, and raise Failure unless there is space to restore these disks."""
         with staging_area.reserved(self._state_path):
-            self._stage(item, disks, disk_format)
+            restore_space.require(self._state_path, disks)
             yield
 
     def _stage(self, item: Item, disks: dict[str, Blob], disk_format: str) -> None:

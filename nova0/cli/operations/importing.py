@@ -21,6 +21,7 @@ from nova0.disk_image.unpacking import detection
 from nova0.host.virt.libvirt.guest_xml import NAMESPACE
 from nova0.host.virt.libvirt.library import libvirt
 from nova0.objects import server_properties
+from nova0.system import free_space
 from nova0.system.packages import local_name
 
 _OTHER_STORAGE = {
@@ -130,8 +131,14 @@ def copied(found: Found) -> Iterator[Path]:
     if found.unpacked and found.disk_format != "raw":
         yield source
         return
-    with tempfile.TemporaryFile(dir=adding_images.scratch_directory()) as file:  # It disappears even after a kill.
+    scratch = adding_images.scratch_directory() or tempfile.gettempdir()
+    with tempfile.TemporaryFile(dir=scratch) as file:  # It disappears even after a kill.
         copy = Path(f"/proc/{os.getpid()}/fd/{file.fileno()}")
+        needed = json.loads(_qemu_img("measure", "--output=json", "-f", found.disk_format, "-O", "qcow2", str(source)))
+        try:
+            free_space.require("a copy of the disk", (Path(scratch), needed["required"]))
+        except free_space.NotEnoughSpace as error:
+            raise Failure(f"{error}: set TMPDIR to a directory on a larger disk") from None
         _qemu_img("convert", "-f", found.disk_format, "-O", "qcow2", str(source), str(copy))
         yield copy
 

@@ -39,10 +39,11 @@ from nova0.disk_image.unpacking.messages import Hardware
 from nova0.objects import oci
 from nova0.objects.architecture import X86_64
 from nova0.objects.image import WARNING_PROPERTY
+from nova0.system import free_space
 
 BLOCK = 1 << 20
 MOST_TEXT_BYTES = distributions.MAX_TEXT_BYTES
-SPARE_BYTES = 256 << 20  # left free where it is fetched to: the cloud's own store may lie there
+SPARE_BYTES = free_space.RESERVE_BYTES  # left free where it is fetched to: the cloud's own store may lie there
 TIMEOUT_S = (10, 60)  # connect, read
 _SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 _ZEROES = bytes(BLOCK)

@@ -27,7 +27,7 @@ from nova0.controller.data_files import pins
 from nova0.controller.db.store import CommitUnknown
 from nova0.controller.replication import second_copy
 from nova0.disk_image import inspection
-from nova0.system import atomic_file
+from nova0.system import atomic_file, free_space
 from nova0.system.fair_share import Slots
 from nova0.system.threads import offload
 
@@ -332,17 +332,22 @@ class _Sink:
 def room(state_dir: Path) -> int:
     """Bytes that may still be put there."""
     make_folder(state_dir)
-    return max(0, shutil.disk_usage(folder(state_dir)).free - _SPARE_BYTES)
+    return max(0, _usable_bytes(state_dir))
+
+
+def _usable_bytes(state_dir: Path) -> int:
+    usage = shutil.disk_usage(folder(state_dir))
+    return usage.free - max(_SPARE_BYTES, free_space.reserve_of(usage.total))
 
 
 def check_room(state_dir: Path, length: int | None) -> None:
-    free = shutil.disk_usage(folder(state_dir)).free - _SPARE_BYTES
+    free = _usable_bytes(state_dir)
     if free < (length or 1):
         raise _full(state_dir, too_large=free > 0)
 
 
 def _full(state_dir: Path, error: OSError | None = None, too_large: bool = False) -> StorageFull:
-    free = max(0, shutil.disk_usage(folder(state_dir)).free - _SPARE_BYTES)
+    free = max(0, _usable_bytes(state_dir))
     LOG.error(
         "images: cannot write to %s: %s (%d bytes free)", folder(state_dir), error or "not enough free space", free
     )

@@ -27,7 +27,7 @@ def flatten(disk: Path, target: Path, owner: Owner, check: Callable[[], None]) -
     it."""
     with QemuImg(owner) as qemu_img:
         source = qemu_img.chain(disk)
-        qemu_img.run(["convert", "-O", "qcow2", f"json:{json.dumps(source)}", qemu_img.name(target)], check)
+        qemu_img.convert([f"json:{json.dumps(source)}"], "qcow2", target, check)
 
 
 def make_empty(target: Path, size_bytes: int, owner: Owner) -> None:
@@ -110,6 +110,17 @@ class QemuImg(ExitStack):
         if base := info.get("full-backing-filename"):
             source["backing"] = self.node(Path(base), info.get("backing-filename-format", "raw"))
         return source
+
+    def convert(self, source: list[str], disk_format: str, target: Path, check: Callable[[], None]) -> None:
+        """Copy the disk that the arguments in `source` name into a file. Raise NotEnoughSpace at the reserve."""
+        measured = json.loads(self.run(["measure", "--output=json", "-O", "qcow2", *source], check))
+        file_server.require_space("a copy of the disk", target, measured["required"])
+
+        def check_with_space() -> None:
+            check()
+            file_server.require_space("a copy of the disk", target)
+
+        self.run(["convert", "-O", disk_format, *source, self.name(target)], check_with_space)
 
     def run(self, words: list[str], check: Callable[[], None] = lambda: None) -> bytes:
         """Run qemu-img and return its standard output. An error that `check` raises ends the program."""

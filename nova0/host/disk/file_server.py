@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 from gevent import monkey
 
-from nova0.system import threads
+from nova0.system import free_space, threads
 from nova0.system.threads import Aside
 
 T = TypeVar("T")
@@ -39,6 +39,11 @@ def slow_call(function: Callable[..., T], path: Path, *args: Any, **named: Any) 
     """Return `function(path, ...)` from a thread. A remote path does not occupy the threads for local files."""
     bound = partial(function, path, *args, **named)
     return offload(bound) if is_remote(path) else threads.offload(bound)
+
+
+def require_space(what: str, path: Path, count: int = 0) -> None:
+    """Raise NotEnoughSpace unless `count` bytes can be written at a local or remote path without using the reserve."""
+    call(lambda place: free_space.require(what, (Path(place), count)), path)
 
 
 def exists(path: Path) -> bool:

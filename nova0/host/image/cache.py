@@ -35,7 +35,7 @@ from nova0.objects import oci
 from nova0.objects.errors import ImageUnusable, NoSpace
 from nova0.objects.image import ImageHolders, ImageRef
 from nova0.rpcapi.images import ImagesAPI
-from nova0.system import atomic_file, clock
+from nova0.system import atomic_file, clock, free_space
 from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
@@ -193,6 +193,8 @@ class ImageCache:
 
         def tell(done: int, size: int) -> None:
             coming.tell(100 * done // size if size else 100)
+            if done < size:
+                free_space.check("the image", self.directory)
 
         def check(part: Path) -> None:
             digest = hashlib.sha512()
@@ -248,14 +250,17 @@ class ImageCache:
                 gevent.sleep(BETWEEN_S)
 
     def _check_space(self, image: ImageRef, have: int) -> None:
-        if shutil.disk_usage(self.directory).free < image.size - have:
-            raise self._no_space(image, image.size - have)
+        try:
+            free_space.require("the image", (self.directory, image.size - have))
+        except free_space.NotEnoughSpace:
+            raise self._no_space(image, image.size - have) from None
 
     def _no_space(self, image: ImageRef, needed: int) -> NoSpace:
-        free = shutil.disk_usage(self.directory).free
+        usage = shutil.disk_usage(self.directory)
+        free = max(0, usage.free - free_space.reserve_of(usage.total))
         return NoSpace(
             f"{self.host}: no space for image {image.name} (needs {needed / GIB:.1f} GiB, "
-            f"{free / GIB:.1f} free in {self.directory}): free space or set image_cache_dir"
+            f"{free / GIB:.1f} free in {self.directory} beside the reserve): free space or set image_cache_dir"
         )
 
     def _check_content(self, image: ImageRef, part: Path) -> None:

@@ -8,13 +8,10 @@ from __future__ import annotations
 
 import errno
 import logging
-import os
 import re
-import shutil
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from functools import partial
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -30,7 +27,7 @@ from nova0.mesh.streams.offers import fetch_offered
 from nova0.objects.errors import DriverError, ImageUnusable, InstanceNotFound, NoSpace, NotSupported, Stale
 from nova0.objects.fields import STRIDE
 from nova0.objects.instance import Instance, blank_prefix
-from nova0.system import atomic_file, clock
+from nova0.system import atomic_file, clock, free_space
 from nova0.system.crashpoints import crash_point
 from nova0.system.threads import offload
 
@@ -48,11 +45,13 @@ def export(guests: Guests, uuid: str, generation: int, disk: str, copy: str, is_
             _drop_transfer(guests, uuid, copy)
             part = whole.with_suffix(".out")
             source = guests.disk(uuid, disk)
-            used = file_server.call(os.stat, source).st_blocks * 512 if file_server.exists(source) else 0
-            if used > shutil.disk_usage(guests.transfers).free:
-                raise OSError(errno.ENOSPC, "there is not enough space for a copy")
+            free_space.require("a copy", (part, file_server.call(free_space.allocated, source)))
             driver.owner().file(part)
-            check = partial(guests.check, uuid, generation)
+
+            def check() -> None:
+                guests.check(uuid, generation)
+                free_space.check("a copy", part)
+
             try:
                 if is_snapshot:
                     guests.snapshots(instance).export(disk, part, check)
@@ -108,6 +107,8 @@ def receive(
         if not copy.exists():
             if offered is None:
                 raise FileNotFoundError(errno.ENOENT, "the copy no longer exists", str(copy))
+            if guests.shared.has(id):  # The disk is then copied once more, to the shared storage.
+                file_server.require_space("the disk", disk, offered.size)
             fetch_offered(files, offered, copy, watch)
         crash_point("host.receive.fetched")
         driver.owner().file(copy)

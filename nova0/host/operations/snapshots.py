@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import shutil
 from contextlib import ExitStack
 from functools import partial
 
@@ -21,13 +20,13 @@ from nova0.mesh.streams.files import FileOffer, Files
 from nova0.mesh.streams.offers import fetch_offered
 from nova0.objects.backup import ROOT_DEVICE
 from nova0.objects.devices import FirmwareState
-from nova0.objects.errors import DriverError, NoSpace, Stale
+from nova0.objects.errors import DriverError, Stale
 from nova0.objects.instance import Instance, blank_prefix
 from nova0.objects.states import PowerState
 
 LOG = logging.getLogger(__name__)
 MAX_HOLD_S = 60.0
-MIN_FREE_BYTES = 512 << 20  # After a snapshot, even overwriting data needs new space.
+LATER_WRITES_BYTES = 256 << 20  # After a snapshot, even overwriting data needs new space.
 
 
 def names(guests: Guests, uuid: str, generation: int) -> list[str]:
@@ -42,8 +41,8 @@ def create(guests: Guests, uuid: str, generation: int, disk: str, snapshot: str,
         instance, snapshots, firmware = record.instance, guests.snapshots(record.instance), FirmwareState()
         files = instance.local_disks(disk)
         disks = {name: guests.disk(uuid, files[device]) for device, name in instance.local_disks(snapshot).items()}
-        if any(file_server.call(shutil.disk_usage, one.parent).free < MIN_FREE_BYTES for one in disks.values()):
-            raise NoSpace(f"{guests.host}: a snapshot needs {MIN_FREE_BYTES >> 20} MiB of free space: free space there")
+        for one in disks.values():
+            file_server.require_space("a snapshot", one.parent, LATER_WRITES_BYTES)
         record.snapshots[snapshot] = sorted(guests.image_ids(instance))
         guests.records.keep(record)
         for name in disks:  # An interrupted attempt belongs to another instant.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 from abc import ABC, abstractmethod
 from collections.abc import Callable
@@ -9,7 +10,7 @@ from pathlib import Path
 
 from nova0.host.disk import ownership
 from nova0.objects.instance import Instance
-from nova0.system import atomic_file
+from nova0.system import atomic_file, free_space
 from nova0.system.threads import offload
 
 
@@ -66,6 +67,7 @@ class CopiedSnapshots(DiskSnapshots):
 
     def export(self, name: str, target: Path, check: Callable[[], None]) -> None:
         with ownership.opened(self.file(name), 0) as source:
+            free_space.require("a copy of the snapshot", (target, os.fstat(source).st_size))
             offload(shutil.copyfile, f"/proc/self/fd/{source}", target)
 
     def receive(self, name: str, copy: Path, directory: Path) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import logging
-import shutil
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
@@ -25,14 +24,13 @@ from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
 from nova0.objects.image import ImageRef
 from nova0.objects.volume import CopyFormat, Export, Pool, Source, Targets, Volume, VolumeKey
-from nova0.system import atomic_file
+from nova0.system import atomic_file, free_space
 from nova0.system.crashpoints import crash_point
 from nova0.system.tasks import Tasks, note_failure
 from nova0.system.threads import let_others, offload
 
 LOG = logging.getLogger(__name__)
 UPKEEP_S = 0.25
-SPARE_BYTES = 256 * 1024**2  # that a copy leaves free: guests write to that disk, too
 COPIES = "volume-copies"  # below state_path
 CONTAINER = "container"  # there, in place of a copy's id
 
@@ -261,8 +259,7 @@ class Volumes:
                     raise VolumeError("the copy was cancelled")
                 if most_bytes is not None and part.stat().st_size > most_bytes:
                     raise NoSpace(f"the copy exceeds the limit of {most_bytes} bytes", over=True)
-                if shutil.disk_usage(part.parent).free < SPARE_BYTES:
-                    raise NoSpace(f"{part.parent} has no space for the copy: free space there")
+                free_space.check("a copy of the volume", part)
 
             try:
                 driver.copy_out(volume.id, disk_format, part, check, snapshot_id)

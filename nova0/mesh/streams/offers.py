@@ -7,6 +7,7 @@ from pathlib import Path
 from nova0.mesh.errors import FileIncomplete
 from nova0.mesh.streams.files import FileOffer, Files, Progress
 from nova0.mesh.streams.tickets import Ticket
+from nova0.system import free_space
 
 
 class _Used(Exception):
@@ -14,7 +15,10 @@ class _Used(Exception):
 
 
 def fetch_offered(files: Files, offer: FileOffer, path: Path, on_progress: Progress) -> None:
-    """As `Files.fetch`, but raises FileIncomplete as soon as the stream is cut: a new offer goes on from there."""
+    """As `Files.fetch`, but raises FileIncomplete as soon as the stream is cut: a new offer goes on from there.
+
+    Raise NotEnoughSpace before the file would use the reserve of its file system."""
+    free_space.require("a copy", (path, offer.size - free_space.allocated(path.with_name(path.name + ".part"))))
     tickets = [offer.ticket]
 
     def ticket() -> Ticket:
@@ -22,7 +26,12 @@ def fetch_offered(files: Files, offer: FileOffer, path: Path, on_progress: Progr
             raise _Used
         return tickets.pop()
 
+    def watch(done: int, size: int) -> None:
+        on_progress(done, size)
+        if done < size:
+            free_space.check("a copy", path)
+
     try:
-        files.fetch(path, offer.size, offer.digest, {offer.ticket.node: ticket}, on_progress=on_progress)
+        files.fetch(path, offer.size, offer.digest, {offer.ticket.node: ticket}, on_progress=watch)
     except _Used:
         raise FileIncomplete(f"the stream from {offer.ticket.node} was interrupted: see `nova0 agents`") from None

@@ -166,7 +166,7 @@ def test_what_is_here_is_offered_to_the_node_named_and_nothing_else(cache, image
 
 
 def test_too_little_space_is_said_before_anything_is_fetched(cache, images, monkeypatch):
-    monkeypatch.setattr(cache_module.shutil, "disk_usage", lambda path: SimpleNamespace(free=100))
+    monkeypatch.setattr(cache_module.shutil, "disk_usage", lambda path: SimpleNamespace(total=1 << 40, free=200 << 20))
     with pytest.raises(
         NoSpace, match=r"lab1: no space for image image i1 \(needs .* GiB, .* free in .*image_cache_dir"
     ):

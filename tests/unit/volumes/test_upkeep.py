@@ -60,9 +60,9 @@ def test_a_snapshot_needs_room_for_what_is_written_over_and_a_copy_does_not(lab,
     volume, empty = lab.create(), lab.create()
     does(lab.attach(volume), "write 0 16M")
     roomy = shutil.disk_usage(lab.directory)._replace(free=1 << 40)
-    full = roomy._replace(free=8 * MIB)
+    full = roomy._replace(total=40 * MIB, free=8 * MIB)
     monkeypatch.setattr(shutil, "disk_usage", lambda folder: full if Path(folder).name == "pool" else roomy)
-    with pytest.raises(NoSpace, match=r"store: .* 8 MiB free"):
+    with pytest.raises(NoSpace, match=r"store: .* needs 1\d MiB and a reserve .* only 8 MiB are free"):
         lab.api.snapshot(lab.next(volume), new_id())
     assert not list(lab.directory.rglob("*.snapshot"))
     lab.api.make_copy(lab.next(volume), new_id(), "qcow2")

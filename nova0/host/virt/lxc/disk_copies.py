@@ -20,12 +20,12 @@ from nova0.host.virt.lxc.volumes import flush
 from nova0.host.virt.supervised import machine
 from nova0.host.virt.supervised.driver import Guest
 from nova0.objects.errors import DriverError
-from nova0.system import programs
+from nova0.system import free_space, programs
 from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
 SCRATCH = "backup.img"
-MIN_FREE_BYTES = 256 << 20  # The container keeps writing to the same file system.
+MIN_FREE_BYTES = free_space.RESERVE_BYTES  # The container keeps writing to the same file system.
 CHECK_INTERVAL_S, EXIT_TIMEOUT_S = 0.5, 30.0
 
 
@@ -99,6 +99,7 @@ class DiskCopies:
         with self._driver.step(step):
             self._driver.disk_faults.refuse_if_waiting(guest)
             offload(scratch.unlink, missing_ok=True)
+            free_space.require("a copy of the disk", free_space.need_of_clone(disk))
             running = self._prepared[guest.uuid] = LiveCopy(disk, scratch, check_disks)
         try:
             with self._driver.step(step):

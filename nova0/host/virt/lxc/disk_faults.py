@@ -157,7 +157,9 @@ def _cause(guest: Guest) -> str:
 
 
 def _remedy(cause: str) -> str:
-    action = "free space on this host" if cause == _FULL_HOST else "check the volume's host and the free space of its pool"
+    action = (
+        "free space on this host" if cause == _FULL_HOST else "check the volume's host and the free space of its pool"
+    )
     return f"{action}, and the container resumes automatically"
 
 

@@ -28,7 +28,7 @@ WAITING = "/run/nova0-disks"
 ROOT = "root"  # This is DISK for a root disk. A volume has its attachment's ID.
 NO_SPACE = (errno.ENOSPC, errno.EDQUOT)
 RETRY_INTERVAL_S = 0.5
-MAX_REQUEST_BYTES = 1 << 20
+MAX_REQUEST_BYTES = 1 << 19
 
 _FORGET, _GETATTR, _OPEN, _READ, _WRITE, _STATFS, _RELEASE, _FSYNC = 2, 3, 14, 15, 16, 17, 18, 20
 _INIT, _INTERRUPT, _BATCH_FORGET, _FALLOCATE = 26, 36, 42, 43
@@ -48,11 +48,12 @@ class Server:
 
     def __init__(self, channel: int, file: int, uuid: str, disk: str) -> None:
         self._channel, self._file, self._marker = channel, file, f"{WAITING}/{uuid}.{disk}"
-        # A volume's connector keeps unflushed writes, so each of its requests can be repeated, as QEMU does for a
-        # virtual machine. A host's file system has dropped the data of a failed fsync, and a repetition would hide that.
+        # A volume's connector keeps unflushed writes, so every request can be repeated, as for a virtual machine.
+        # A host's file system has dropped the data of a failed fsync, and a repetition would hide that.
         self._repeats_flushes = disk != ROOT
         self._temporary = NO_SPACE if disk == ROOT else (*NO_SPACE, errno.EIO, errno.ESHUTDOWN)
         self._is_abandoned = False
+        self._pipe: tuple[int, ...] = ()
 
     def run(self) -> None:
         """Serve requests until the loop device has closed the file."""
@@ -67,12 +68,32 @@ class Server:
             length, operation, id = _REQUEST.unpack_from(buffer)
             if operation in (_FORGET, _INTERRUPT, _BATCH_FORGET):
                 continue
+            if operation == _READ and self._splice(id, *_TRANSFER.unpack_from(buffer, _REQUEST.size)):
+                continue
             try:
                 status, reply = 0, self._answer(operation, buffer[_REQUEST.size : length], buffer)
             except OSError as error:
                 status, reply = -(error.errno or errno.EIO), b""
             with suppress(FileNotFoundError):  # The kernel has cancelled the request.
                 os.writev(self._channel, [_REPLY.pack(_REPLY.size + len(reply), status, id), reply])
+
+    def _splice(self, id: int, offset: int, length: int) -> bool:
+        """Answer a read without copying its data through this process. Return False after any error."""
+        try:
+            if not self._pipe:
+                self._pipe = os.pipe2(os.O_NONBLOCK)
+                fcntl.fcntl(self._pipe[1], fcntl.F_SETPIPE_SZ, 2 * MAX_REQUEST_BYTES)
+            (reader, writer), end = self._pipe, offset + length
+            os.write(writer, _REPLY.pack(_REPLY.size + length, 0, id))
+            while offset < end and (count := os.splice(self._file, writer, end - offset, offset)):
+                offset += count
+            os.splice(reader, self._channel, _REPLY.size + length)  # The kernel refuses an incomplete answer.
+        except OSError:
+            for descriptor in self._pipe:
+                os.close(descriptor)
+            self._pipe = ()
+            return False
+        return True
 
     def _answer(self, operation: int, body: memoryview, buffer: memoryview) -> bytes | memoryview:
         if operation == _WRITE:
@@ -84,7 +105,9 @@ class Server:
         if operation == _READ:
             offset, length = _TRANSFER.unpack_from(body)
             done = 0
-            while done < length and (count := self._repeat(os.preadv, self._file, [buffer[done:length]], offset + done)):
+            while done < length and (
+                count := self._repeat(os.preadv, self._file, [buffer[done:length]], offset + done)
+            ):
                 done += count
             return buffer[:done]
         if operation == _FSYNC:

@@ -10,11 +10,14 @@ import os
 import re
 import secrets
 import shlex
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 
+import gevent
 import msgspec
+from gevent.util import wrap_errors
 
 from nova0.disk_image import layout
 from nova0.host.disk import ownership
@@ -23,11 +26,12 @@ from nova0.host.virt.lxc.helper import LXC_PATH
 from nova0.host.virt.supervised import machine
 from nova0.host.virt.supervised.driver import GIB
 from nova0.objects.errors import DriverError, ImageUnusable, NoSpace
-from nova0.system import atomic_file, programs
+from nova0.system import atomic_file, free_space, programs
 from nova0.system.threads import offload
 
 PRIVATE_MOUNTS = ("unshare", "--mount", "--propagation", "slave", "sh")
-TIMEOUT_S = 3600.0
+TIMEOUT_S, SPACE_CHECK_INTERVAL_S = 3600.0, 0.1
+_FILES = "the container's files"
 IMAGE_SUFFIX, REPACKED = ".base", "repacked.tar"
 INODE_RATIO, INODE_BYTES = 16384, 256  # These are the defaults of mke2fs.
 _LABEL_OFFSET, _LABEL_BYTES = 0x478, 16  # This is the volume name in the ext4 superblock.
@@ -55,8 +59,10 @@ def unpack(archive: Path, disk: Path, size_gb: int, owner: int) -> list[str]:
 
     `owner` is the first ID."""
     _require_tar(archive)
+    free_space.require(_FILES, (disk, archive.stat().st_size))
     with _new_file_system(disk, size := size_of(archive, size_gb), owner) as part, _unpacking(size):
-        *notes, _ = _confined(_mount(part), owner, archive, "/dev/stdout", "--extract", ".").splitlines()
+        extract = partial(_confined, _mount(part), owner, archive, "/dev/stdout", "--extract", ".")
+        *notes, _ = _above_reserve(part, extract).splitlines()
         offload(atomic_file.move, part, disk)
     return notes
 
@@ -67,9 +73,11 @@ def unpack_shared(archive: Path, directory: Path, size: int, *, is_oci: bool) ->
     label, owner = secrets.token_hex(_LABEL_BYTES // 2), overlay.IMAGE_OWNER
     file = directory / (label + IMAGE_SUFFIX)
     scratch = size + archive.stat().st_size if is_oci else 0  # The archive and its filtered layers are deleted again.
+    free_space.require(_FILES, (file, archive.stat().st_size * (2 if is_oci else 1)))
     with _new_file_system(file, size + scratch, owner, "-O", "^has_journal,^resize_inode") as part, _unpacking(size):
         mode = "--layers" if is_oci else "--extract"
-        *notes, usage = _confined(_mount(part, "discard"), owner, archive, "/dev/stdout", mode, "root").splitlines()
+        extract = partial(_confined, _mount(part, "discard"), owner, archive, "/dev/stdout", mode, "root")
+        *notes, usage = _above_reserve(part, extract).splitlines()
         offload(atomic_file.move, part, file)
     block_bytes, blocks, free_blocks, inodes, free_inodes = map(int, usage.split())
     return SharedImage(label, (blocks - free_blocks) * block_bytes, inodes - free_inodes, notes)
@@ -111,11 +119,15 @@ def mount_command(disk: Path, owner: int, mode: str) -> str:
 
 def root_mount_command(disk: Path, owner: int, mode: str) -> str:
     """Return a shell command that mounts an existing disk of either layout. The mode is `read` or `write`."""
-    return mount_command(disk, owner, mode) or shlex.join([*programs.python_module(root_disk.__name__), str(disk), mode])
+    return mount_command(disk, owner, mode) or shlex.join(
+        [*programs.python_module(root_disk.__name__), str(disk), mode]
+    )
 
 
 def pack(disk: Path, target: Path, owner: int) -> None:
     """Write the files of a disk or of a shared image as a tar archive."""
+    sources = [disk] if disk.suffix == IMAGE_SUFFIX else filter(None, (disk, image_of(disk)))
+    free_space.require(f"an archive of {_FILES}", (target, sum(map(free_space.allocated, sources))))
     if disk.suffix == IMAGE_SUFFIX:
         _confined(_mount(disk, "ro"), overlay.IMAGE_OWNER, os.devnull, target, "--create", "root")
     else:
@@ -141,11 +153,25 @@ def read(disk: Path, owner: int, *paths: str) -> list[str]:
 def clone(disk: Path, target: Path) -> None:
     """Copy an unmounted disk atomically. The copies share their blocks if the host's file system supports that."""
     part = target.with_suffix(".part.img")
+    free_space.require(_FILES, free_space.need_of_clone(disk))
     try:
-        machine.run("cp", "--reflink=auto", disk, part, timeout_s=TIMEOUT_S)
+        _above_reserve(part, partial(machine.run, "cp", "--reflink=auto", disk, part, timeout_s=TIMEOUT_S))
         offload(atomic_file.move, part, target)
     finally:
         part.unlink(missing_ok=True)
+
+
+def _above_reserve(target: Path, work: Callable[[], str]) -> str:
+    """Return the output of a program that writes `target`. End it at the reserve, and raise NotEnoughSpace."""
+    working = gevent.spawn(wrap_errors(Exception, work))
+    try:
+        while not gevent.wait([working], SPACE_CHECK_INTERVAL_S):
+            free_space.check(_FILES, target)
+    finally:
+        working.kill()
+    if isinstance(working.value, Exception):
+        raise working.value
+    return str(working.value)
 
 
 def _require_tar(archive: Path) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import json
 import logging
 import os
@@ -11,7 +12,6 @@ import shutil
 import socket
 import tempfile
 import time
-import dataclasses
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, suppress
 from functools import partial
@@ -26,8 +26,17 @@ from nova0.disk_image import layout
 from nova0.drivers.findings import Look
 from nova0.host.shares import devices, sources, usb
 from nova0.host.virt.driver import Found, GuestDisks, disk_name
-from nova0.host.virt.lxc import application, config, counters, disk_copies, helper, images, out_of_memory
-from nova0.host.virt.lxc import disk_server, root_disk
+from nova0.host.virt.lxc import (
+    application,
+    config,
+    counters,
+    disk_copies,
+    disk_server,
+    helper,
+    images,
+    out_of_memory,
+    root_disk,
+)
 from nova0.host.virt.lxc import disks as files
 from nova0.host.virt.lxc.control import ContainerControl
 from nova0.host.virt.lxc.sessions import ContainerConsoles

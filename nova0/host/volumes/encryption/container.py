@@ -16,7 +16,7 @@ from nova0.host.volumes.encryption import luks, luks2
 from nova0.objects.errors import DriverError, VolumeError
 from nova0.objects.image import ImageRef
 from nova0.objects.volume import LUKS_HEADER_BYTES, Volume, VolumeKey
-from nova0.system import memfd
+from nova0.system import free_space, memfd
 from nova0.system.threads import offload
 
 
@@ -46,6 +46,7 @@ def of(
 
 def _write(qemu_img: QemuImg, volume: Volume, key: VolumeKey, image: Image | None, target: Path, check: Check) -> None:
     source, size = image.open(qemu_img, volume.size_gb * GIB) if image else ("", 0)
+    free_space.require("the encrypted image", (target, size))
     with memfd.holding(offload(luks.header, key)) as header, memfd.holding(luks.passphrase(key).encode()) as secret:
         os.ftruncate(header, LUKS_HEADER_BYTES + -(-size // luks.SECTOR) * luks.SECTOR)
         from_header, unlock = qemu_img.passed(header), f"secret,id=key,file={qemu_img.passed(secret)}"

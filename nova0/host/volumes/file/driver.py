@@ -26,9 +26,9 @@ from nova0.host.volumes.file.pool_path import PoolPath, Probe
 from nova0.host.volumes.served_driver import PROGRAMS, ServedDriver, require_programs
 from nova0.host.volumes.storage_daemon import Refused
 from nova0.objects.backup import Bitmaps
-from nova0.objects.errors import CaptureInterrupted, NoSpace, VolumeError, VolumeNotFound
+from nova0.objects.errors import CaptureInterrupted, VolumeError, VolumeNotFound
 from nova0.objects.volume import CopyFormat, Pool, Source, Volume
-from nova0.system import atomic_file
+from nova0.system import atomic_file, free_space
 
 MOMENT = "copy"  # the snapshot that a copy is made of, for as long as that takes
 BEGUN = f"{MOMENT}.begun"  # a file, from before that snapshot is made until after it is gone
@@ -154,6 +154,11 @@ class FileVolumeDriver(ServedDriver):
     def update(self, volume: Volume, image: Image, check: Check) -> None:
         """An empty overlay on the image, given the disk for a base instead, has what differs."""
         differences = self._disk(volume.id).with_name("new.qcow2")
+
+        def check_with_space() -> None:
+            check()
+            file_server.require_space("the volume's changed data", differences)
+
         with self._offline(volume.id) as disk, self._qemu_img() as qemu_img:
             overlay.stands_alone(image.fetch(), "qcow2")
             differences.unlink(missing_ok=True)
@@ -162,7 +167,11 @@ class FileVolumeDriver(ServedDriver):
                 top, wanted = qemu_img.name(differences), _named(qemu_img, image.fetch())
                 base = {**qemu_img.node(disk, "qcow2"), "backing": None, "discard": "unmap", "detect-zeroes": "unmap"}
                 qemu_img.run(["create", "-q", "-f", "qcow2", "-F", "qcow2", "-b", wanted, top, str(volume.size_bytes)])
-                qemu_img.run(["rebase", "-f", "qcow2", "-F", "qcow2", "-b", _named(qemu_img, disk), top], check)
+                qemu_img.run(
+                    ["rebase", "-f", "qcow2", "-F", "qcow2", "-b", _named(qemu_img, disk), top], check_with_space
+                )
+                # The commit must not stop halfway.
+                file_server.require_space("the volume's changed data", disk, free_space.allocated(differences))
                 both = "json:" + json.dumps({**qemu_img.node(differences, "qcow2"), "backing": base})
                 qemu_img.run(["commit", "-q", "-d", "-t", "writeback", both], check)
                 qemu_img.run(["compare", "-q", wanted, _named(qemu_img, disk)], check)
@@ -233,12 +242,7 @@ class FileVolumeDriver(ServedDriver):
 
     def _refuse_full(self, disk: Path) -> None:
         """After a snapshot a write takes new room also where it took none before, and a guest is paused without."""
-        needed, free = min(disk.stat().st_blocks * 512, GIB), slow_call(shutil.disk_usage, self.folder)[2]
-        if free < needed:
-            raise NoSpace(
-                f"pool {self.backend} has {free >> 20} MiB free, but a snapshot needs {-(-needed // 2**20)} MiB for "
-                "later writes: free space there"
-            )
+        file_server.require_space("the writes after a snapshot", self.folder, min(free_space.allocated(disk), GIB))
 
     def _usage(self) -> tuple[int, int]:
         """Return the pool's total and free bytes. Raises VolumeError if it is missing or does not respond."""
@@ -276,13 +280,13 @@ class FileVolumeDriver(ServedDriver):
     def _from_image(self, image: Image, volume: Volume, new: Path, check: Check) -> None:
         with self._qemu_img() as qemu_img:
             source, _ = image.open(qemu_img, volume.size_bytes)
-            qemu_img.run(["convert", "-O", "qcow2", source, qemu_img.name(new)], check)
+            qemu_img.convert([source], "qcow2", new, check)
 
     def _convert(self, holder: Path, snapshot_id: str, disk_format: str, target: Path, check: Check) -> None:
         """Beside a daemon that writes to the file: nothing of a snapshot moves while no other is made or removed."""
         with self._qemu_img() as qemu_img:
             source = ["-U", "-l", f"snapshot.name={snapshot_id}", _named(qemu_img, holder)]
-            qemu_img.run(["convert", "-O", disk_format, *source, qemu_img.name(target)], check)
+            qemu_img.convert(source, disk_format, target, check)
 
     def _resize(self, disk: Path, volume: Volume) -> None:
         """Also down: the copy of a snapshot is as large as its volume has become since."""

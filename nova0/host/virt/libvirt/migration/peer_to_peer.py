@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import logging
 import os
-import shutil
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
@@ -36,6 +35,7 @@ from nova0.objects.instance import Instance
 from nova0.objects.states import SourceState
 from nova0.relay import End, relay
 from nova0.system import threads
+from nova0.system.free_space import NotEnoughSpace
 
 LOG = logging.getLogger(__name__)
 RPC, MEMORY, DISK = "rpc", "ram", "nbd"  # the streams, and the names of their sockets: short, for a path's sake
@@ -262,8 +262,10 @@ class PeerToPeer(LiveMigration):
         return {"destination_xml": domain, **addresses}, incoming_xml.cookie(cookie)
 
     def _fit(self, instance: Instance, disk: Path, size: int) -> None:
-        if not instance.flavor.root_gb and size > file_server.call(shutil.disk_usage, disk.parent).free:
-            raise NoSpace(f"{self._host} has no space for a disk of {size} bytes: free space there")
+        try:  # libvirt does not tell how much data a disk has, and the scheduler has counted a flavor's disk.
+            file_server.require_space("the disk", disk.parent, 0 if instance.flavor.root_gb else size)
+        except NotEnoughSpace as error:
+            raise NoSpace(f"{self._host} has no space for a disk of {size} bytes ({error}): free space there") from None
         if 0 < instance.flavor.root_gb * overlay.GIB < size:
             raise NotAllowed(
                 f"the guest's disk has {size} bytes, but the flavor specifies {instance.flavor.root_gb} GiB"

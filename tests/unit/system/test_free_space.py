@@ -1,0 +1,84 @@
+"""nova0's copies of disks name the space that they need, and stop at the reserve."""
+
+import os
+import subprocess
+
+import pytest
+
+from nova0.cli.backups import disk_files, restore_space
+from nova0.cli.backups.manifest import Blob
+from nova0.cli.failure import Failure
+from nova0.host.disk.copies import QemuImg
+from nova0.host.disk.ownership import Owner
+from nova0.host.virt.lxc import disks
+from nova0.objects.backup import Extent
+from nova0.processes.node_options import host_name
+from nova0.system import free_space
+from nova0.system.free_space import NotEnoughSpace
+
+pytestmark = pytest.mark.root
+MIB = 1 << 20
+
+
+@pytest.fixture
+def mount(tmp_path):
+    """Return a function that mounts a file system of 40 MiB, whose reserve is 4 MiB."""
+    mounted = []
+
+    def mount(name):
+        (directory := tmp_path / name).mkdir(parents=True)
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "size=40m", "small", directory], check=True)
+        mounted.append(directory)
+        return directory
+
+    yield mount
+    for directory in reversed(mounted):
+        subprocess.run(["umount", "--lazy", directory], check=True)
+
+
+def test_the_needs_on_one_file_system_add_up(mount):
+    one, two = mount("one"), mount("two")
+    free_space.require("it", (one / "new/file", 36 * MIB), (two, 36 * MIB))
+    with pytest.raises(NotEnoughSpace, match=f"it needs 37 MiB and a reserve of 4 MiB in {one}, but only 40 MiB are"):
+        free_space.require("it", (two, MIB), (one, 20 * MIB), (one / "file", 17 * MIB))
+
+
+def test_a_restore_counts_every_copy_that_this_machine_makes(mount):
+    state, blob = mount("state"), Blob(1 << 30, dict.fromkeys(range(4), "0" * 64))
+    (state / "volumes/local").mkdir(parents=True)
+    restore_space.require(state, [restore_space.Disk(blob, "qcow2", "another", "local")])
+    restore_space.require(state, [restore_space.Disk(blob, "qcow2", host_name())])
+    for disk in (("qcow2", host_name(), "local"), ("root-tar", host_name())):
+        with pytest.raises(Failure, match="the restore: it needs 48 MiB and a reserve"):
+            restore_space.require(state, [restore_space.Disk(blob, *disk)])
+    mount("state/volumes/own")
+    restore_space.require(state, [restore_space.Disk(blob, "qcow2", host_name(), "own")])
+
+
+@pytest.mark.parametrize(("disk_format", "size_mb"), [("raw", 38), ("qcow2", 19)])
+def test_a_disk_from_a_backup_stops_at_the_reserve(mount, disk_format, size_mb):
+    directory, extents = mount("state"), (Extent(number * MIB, MIB, b"x" * MIB) for number in range(size_mb))
+    with pytest.raises(NotEnoughSpace):
+        disk_files.write(directory / "disk", 1 << 30, extents, disk_format)
+    assert list(directory.iterdir()) == []
+
+
+def test_a_copy_on_a_host_is_refused_before_it_begins(mount):
+    (disk := mount("state") / "disk.img").write_bytes(os.urandom(19 * MIB))
+    with pytest.raises(NotEnoughSpace, match="it needs 19 MiB"):
+        disks.clone(disk, disk.with_name("copy.img"))
+    (target := disk.with_name("copy.qcow2")).touch()
+    with pytest.raises(NotEnoughSpace, match="it needs 19 MiB"), QemuImg(Owner(0, 0)) as qemu_img:
+        qemu_img.convert(["-f", "raw", qemu_img.name(disk)], "qcow2", target, lambda: None)
+    assert target.stat().st_size == 0
+
+
+def test_a_compressed_archive_stops_at_the_reserve(mount, tmp_path, monkeypatch):
+    (tmp_path / "data").write_bytes(b"x" * 32 * MIB)
+    subprocess.run(["tar", "-czf", archive := tmp_path / "files.tar", "-C", tmp_path, "data"], check=True)
+    state = mount("state")
+    monkeypatch.setattr(free_space, "reserve_of", lambda total: 30 * MIB)
+    monkeypatch.setattr(disks, "SPACE_CHECK_INTERVAL_S", 0.001)
+    with pytest.raises(NotEnoughSpace, match="the container's files: it needs a reserve of 30 MiB"):
+        disks.unpack(archive, state / "disk.img", 1, disks.overlay.IMAGE_OWNER)
+    assert list(state.iterdir()) == []
