@@ -10,6 +10,7 @@ from uuid import uuid4
 import pytest
 from msgspec.structs import replace
 
+from nova0.drivers.findings import Look
 from nova0.host.virt.driver_loader import load_driver
 from nova0.host.virt.lxc import counters, disk_faults, loop_devices, root_disk, volumes
 from nova0.objects.errors import DriverError
@@ -108,6 +109,7 @@ def test_a_full_disk_pauses_a_container_and_loses_no_write(start, is_shared):
     assert "no space for its root disk" in one.await_state(PowerState.PAUSED)
     assert one.is_frozen() and not one.status.exists()
     assert one.issues() == [f"container {one.uuid} is paused because there is no space for its root disk"]
+    assert one.issues()[0] in [finding.found for finding in one.host.driver.diagnose(Look(one.host.directory))]
     assert str(one.disk) in run("losetup", "--list", "--output=BACK-FILE,BACK-INO")  # Other programs do not wait.
     with pytest.raises(DriverError, match="the container is paused because"):
         one.host.exported(one.instance)

@@ -20,7 +20,7 @@ SERVERS = ("vm", "system", "app", "remote")
 # Only every other file is flushed. The log is in memory, and has a line for each write that has succeeded or failed.
 WRITER = """head -c 200000 /dev/urandom >/dev/seed; n=0
 while n=$((n + 1)); [ ! -e /dev/stop ]; do
-    for file in /written/$n /data/written/$n; do
+    for file in /var/written/$n /data/written/$n; do
         if dd if=/dev/seed of=$file conv=$([ $((n % 2)) = 0 ] && echo fsync || echo notrunc) 2>/dev/null
         then echo $file; else echo failed; fi >>/dev/writes
     done
@@ -28,7 +28,7 @@ while n=$((n + 1)); [ ! -e /dev/stop ]; do
 done
 touch /dev/stopped
 """
-MOUNT = "mount /dev/vdb /data"
+MOUNT = "mkdir -p /data && mount /dev/vdb /data"
 
 
 @pytest.fixture(scope="module")
@@ -68,19 +68,20 @@ def test_five_minutes_of_a_full_disk_lose_no_write_and_need_no_command(lab):
     for server, image, host in zip(SERVERS, ("tiny", "tiny-container", lab.app, "tiny-container"), "1112", strict=True):
         lab.do("volume", "create", server, 1)
         lab.launch(image, server, "--host", f"lab{host}", "--volume", server if server == "vm" else f"{server}:/data")
-    as_root(lab, "vm", f"mke2fs -q /dev/vdb && mkdir /data && {MOUNT}")
+    as_root(lab, "vm", f"mke2fs -q /dev/vdb && {MOUNT}")
     for server in SERVERS:
         start = "setsid sh /dev/writer >/dev/null 2>&1 </dev/null &"
-        as_root(lab, server, f"mkdir /written /data/written; cat >/dev/writer <<'END'\n{WRITER}END\n{start}")
+        as_root(lab, server, f"mkdir -p /var/written /data/written; cat >/dev/writer <<'END'\n{WRITER}END\n{start}")
     await_writes(lab)
 
     deadline = time.monotonic() + FULL_S
     while time.monotonic() < deadline:  # The filler takes every block that is freed.
         filler = small_disk.fill(lab.first.state_dir)
         gevent.sleep(0.05)
-    for command in ("ps", "doctor"):
-        print(lab.nova0("lab1", command, check=False))
+    assert lab.nova0("lab1", "doctor", check=False).count("is paused because") >= 2
+    assert "its volume on /data ran out of space" in lab.nova0("lab2", "doctor", check=False)
     filler.unlink()
+    freed_at = time.monotonic()
 
     def are_running():
         return all(one["status"] == "ACTIVE" for one in lab.servers().values()) and not any(
@@ -90,6 +91,7 @@ def test_five_minutes_of_a_full_disk_lose_no_write_and_need_no_command(lab):
     wait_until(are_running, lab.servers, 420, 2)  # A virtual machine's volume is tried every five minutes at worst.
     wait_until(lambda: lab.shell("vm", "echo up", check=False), "the virtual machine runs", 420, 2)
     await_writes(lab)
+    print(f"all servers wrote again after {time.monotonic() - freed_at:.0f} s")
     for server in SERVERS:
         as_root(lab, server, "touch /dev/stop; until [ -e /dev/stopped ]; do sleep 1; done")
         files, checksum = writes(lab, server), as_root(lab, server, "md5sum </dev/seed").split()[0]

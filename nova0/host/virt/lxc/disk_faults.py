@@ -17,10 +17,11 @@ from pathlib import Path
 import gevent
 from gevent.util import wrap_errors
 
+from nova0.drivers.findings import WARNING, Finding
 from nova0.host.virt.driver import GuestEvent
 from nova0.host.virt.lxc import counters, disk_server
 from nova0.host.virt.lxc.setup import Setup
-from nova0.host.virt.supervised.driver import COPYING, Guest, SupervisedDriver
+from nova0.host.virt.supervised.driver import COPYING, Definition, Guest, SupervisedDriver
 from nova0.objects.errors import DriverError
 from nova0.objects.host import Trouble
 
@@ -134,6 +135,16 @@ class DiskFaults:
     def _is_still_full(self, guest: Guest) -> bool:
         space = os.statvfs(self._driver.directory)  # The disk server can use the blocks that are reserved for root.
         return self._causes[guest.uuid] == _FULL_HOST and space.f_bfree * space.f_frsize < MIN_FREE_BYTES
+
+
+def findings(directory: Path) -> list[Finding]:
+    """Name the paused containers of a driver's directory. This works while the controller cannot record their state."""
+    guests = (Guest(path.stem, directory / path.stem, Definition("", 0, 0)) for path in DIRECTORY.glob("*.paused"))
+    return [
+        Finding("container disks", WARNING, f"container {guest.uuid} is paused because {cause}", _remedy(cause))
+        for guest in guests
+        if guest.directory.exists() and (cause := _cause(guest))
+    ]
 
 
 def _pause_marker(guest: Guest) -> Path:

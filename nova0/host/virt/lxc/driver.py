@@ -23,7 +23,7 @@ import gevent
 from msgspec.structs import replace
 
 from nova0.disk_image import layout
-from nova0.drivers.findings import Look
+from nova0.drivers.findings import Finding, Look
 from nova0.host.shares import devices, sources, usb
 from nova0.host.virt.driver import Found, GuestDisks, disk_name
 from nova0.host.virt.lxc import (
@@ -31,6 +31,7 @@ from nova0.host.virt.lxc import (
     config,
     counters,
     disk_copies,
+    disk_faults,
     disk_server,
     helper,
     images,
@@ -145,6 +146,11 @@ class LxcDriver(ContainerControl):
                     f"{self.host}: LXC rejects the confinement of containers ({error.message}): install an LXC that "
                     f"was built with seccomp{' and AppArmor' if config.has_apparmor() else ''}"
                 ) from None
+
+    def diagnose(self, look: Look) -> list[Finding]:
+        with suppress(PermissionError):  # Only root can see the containers.
+            return disk_faults.findings(self.directory) + super().diagnose(look)
+        return super().diagnose(look)
 
     def open(self) -> list[str]:
         notes = super().open()
