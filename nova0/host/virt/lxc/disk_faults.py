@@ -69,10 +69,12 @@ class DiskFaults:
 
     def abandon(self, guest: Guest) -> None:
         """Fail the waiting disks of a container, whose processes could otherwise not exit. This is a power cut."""
+        if watcher := self._watchers.get(guest.uuid):
+            watcher.kill()
         for path in DIRECTORY.glob(f"{guest.uuid}.*"):
             path.unlink(missing_ok=True)
         if self._causes.pop(guest.uuid, None):
-            self._watchers.pop(guest.uuid).kill(block=False)
+            del self._watchers[guest.uuid]
             _set_frozen(guest, False)
 
     def reason(self, uuid: str) -> str:
