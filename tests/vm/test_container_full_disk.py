@@ -74,12 +74,13 @@ class Container:
     def export(self, socket):
         """Serve the volume as a connector does."""
         socket.unlink(missing_ok=True)
-        command = ["qemu-nbd", "--persistent", "--format=qcow2", f"--socket={socket}", self.host.directory / "volume"]
-        self.exports.append(subprocess.Popen(command))
+        self.exports.append(subprocess.Popen(["qemu-nbd", "--persistent", f"--socket={socket}", *self.source]))
         wait_until(socket.exists, "the volume is served")
 
-    def attach_volume(self, socket):
-        run("qemu-img", "create", "-q", "-f", "qcow2", str(self.host.directory / "volume"), "64M")
+    def attach_volume(self, socket, device=""):
+        """Attach a block device, or else a new file in the state directory."""
+        run("qemu-img", "create", "-q", "-f", "qcow2", file := str(self.host.directory / "volume"), "64M")
+        self.source = ["--format=raw", "--cache=none", device] if device else ["--format=qcow2", file]
         self.export(socket)
         volume = AttachedVolume(attachment_id=str(uuid4()), volume_id=str(uuid4()), device="vdb", path="/srv")
         self.host.driver.volumes().attach(self.uuid, volume, socket)

@@ -119,6 +119,18 @@ def test_containers_are_limited_and_isolated():
 
 
 @pytest.mark.timeout(7200)
+def test_containers_lose_no_write_on_a_full_disk_or_a_full_thin_pool():
+    packages = "python3-venv lxc e2fsprogs lvm2 thin-provisioning-tools qemu-utils"
+    before = (
+        f"apt-get update -q && {INSTALL} {packages} && python3 -m venv /opt/nova0 && "
+        "systemctl mask libvirtd libvirt-guests lxc lxc-net && /opt/nova0/bin/pip install -qe '.[test]' && "
+        "/opt/nova0/bin/python -m compileall -q nova0 && /opt/nova0/bin/nova0 image build tiny --container --output /srv"
+    )
+    command = ["/opt/nova0/bin/python", "-m", "pytest", "--timeout=1800", "tests/vm/debian13_full_disk.py"]
+    assert subprocess.run([FRESH, "--vm", "--before", before, *command], check=False).returncode == 0
+
+
+@pytest.mark.timeout(7200)
 @pytest.mark.supports("lxc", "nesting", "host_devices")
 def test_only_containers_with_the_shares_run_compose_and_open_tun_also_after_a_reboot():
     """Set NOVA0_TEST_TREE to a name to keep the prepared tree for the next run."""

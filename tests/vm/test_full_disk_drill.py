@@ -1,4 +1,7 @@
-"""A cloud whose state directory is full loses no write of any kind of guest, and its restores leave the reserve."""
+"""A cloud whose state directory is full loses no write of any kind of guest, and its restores leave the reserve.
+
+Run no other tests meanwhile: while the disk is full, every `sync` on the machine waits.
+"""
 
 import json
 import os
