@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from nova0.drivers.findings import Look
 from nova0.host.virt.driver_loader import load_driver
-from nova0.host.virt.lxc import counters, disk_faults, loop_devices, root_disk, volumes
+from nova0.host.virt.lxc import counters, disk_faults, disks, loop_devices, root_disk, volumes
 from nova0.objects.errors import DriverError
 from nova0.objects.states import PowerState
 from nova0.objects.volume import AttachedVolume
@@ -209,3 +209,16 @@ def test_a_start_repairs_a_root_disk_with_errors_and_no_other_device_can_mount_i
     assert root_disk.has_errors(str(one.disk))
     one.restart()
     assert not root_disk.has_errors(str(one.disk)) and one.issues() == []
+
+
+def test_a_container_of_an_earlier_release_can_be_copied_and_is_protected_from_its_next_start(start, monkeypatch):
+    with monkeypatch.context() as earlier:  # Release 0.4.0 left the mount to start.sh.
+        earlier.setattr(disks, "root_mount_command", lambda *_: "")
+        one = start(is_shared=False)
+    one.shell("echo unflushed >/new")
+    assert one.host.exported(one.instance).extractfile("./new").read() == b"unflushed\n"
+    one.restart()
+    small_disk.fill(one.host.directory)
+    one.shell("head -c 3000000 /dev/urandom >/run/seed")
+    one.write()
+    one.await_state(PowerState.PAUSED)
