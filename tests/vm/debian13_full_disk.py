@@ -25,7 +25,8 @@ def archives():
 
 
 def test_a_full_thin_pool_pauses_its_container_and_loses_no_write(group, start, tmp_path):  # noqa: F811
-    run("lvcreate", "--type=thin-pool", "--errorwhenfull=y", "--size=4M", f"--name={POOL}")
+    run("lvcreate", "--type=thin-pool", "--size=4M", f"--name={POOL}")
+    run("lvchange", "--errorwhenfull=y", POOL)  # Otherwise, the kernel waits for a minute before it fails a write.
     run("lvcreate", "--virtualsize=64M", f"--thinpool={POOL}", "--name=volume")
     one = start()
     one.attach_volume(tmp_path / "socket", f"/dev/{GROUP}/volume")

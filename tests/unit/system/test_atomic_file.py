@@ -33,7 +33,7 @@ ALLOWED = {
     ("nova0/controller/heat/runner/main.py", "_load_api"): "a file in the sandbox's memory",
     ("nova0/host/virt/lxc/addressing.py", "_run_dhcp_client"): "a script in a private tmpfs",
     ("nova0/host/virt/lxc/addressing.py", "configure"): "a kernel setting",
-    ("nova0/host/virt/lxc/disk_faults.py", "_set_frozen"): "a kernel setting",
+    ("nova0/host/virt/lxc/disk_faults.py", "set_frozen"): "a kernel setting",
     ("nova0/host/virt/lxc/disk_server.py", "Server._repeat"): "an empty file in /run",
     ("nova0/host/virt/lxc/disk_server.py", "Server._splice"): "a pipe",
     ("nova0/host/virt/lxc/disk_server.py", "Server.run"): "answers to the kernel",

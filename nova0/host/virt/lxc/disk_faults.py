@@ -75,7 +75,7 @@ class DiskFaults:
             path.unlink(missing_ok=True)
         if self._causes.pop(guest.uuid, None):
             del self._watchers[guest.uuid]
-            _set_frozen(guest, False)
+            set_frozen(guest, False)
 
     def reason(self, uuid: str) -> str:
         """Return why a container is paused here, or nothing."""
@@ -118,16 +118,16 @@ class DiskFaults:
         with suppress(OSError):
             _pause_marker(guest).touch()
         self._causes[guest.uuid] = cause
-        _set_frozen(guest, True)
+        set_frozen(guest, True)
         self._watchers[guest.uuid] = gevent.spawn(self._resume_later, guest)
 
     def _resume_later(self, guest: Guest) -> None:
         while cause := _cause(guest) or (_FULL_HOST if self._is_still_full(guest) else ""):
             self._causes[guest.uuid] = cause
-            _set_frozen(guest, True)  # The container may have started again, in a new cgroup.
+            set_frozen(guest, True)  # The container may have started again, in a new cgroup.
             gevent.sleep(POLL_INTERVAL_S)
         if not (guest.is_paused or (guest.directory / COPYING).exists()):
-            _set_frozen(guest, False)
+            set_frozen(guest, False)
         del self._causes[guest.uuid], self._watchers[guest.uuid]
         _pause_marker(guest).unlink(missing_ok=True)
         LOG.info("%s: the disks of guest %s work again", self._driver.host, guest.uuid)
@@ -176,7 +176,7 @@ def _remedy(cause: str) -> str:
     return f"{action}, and the container resumes automatically"
 
 
-def _set_frozen(guest: Guest, is_frozen: bool) -> None:
+def set_frozen(guest: Guest, is_frozen: bool) -> None:
     """Change the freezer without LXC, which would wait for the processes that wait for the disk."""
     with suppress(OSError, LookupError):  # The container has no processes.
         if (file := counters.freezer_of(guest)).name == counters.FREEZER_V1:

@@ -392,13 +392,15 @@ class LxcDriver(ContainerControl):
 
     def set_paused(self, guest: Guest, is_paused: bool) -> None:
         self.disk_faults.notice(guest)
-        if self.disk_faults.reason(guest.uuid):  # It is frozen until its disks work, and its markers then decide.
-            if is_paused and (guest.is_being_copied or not guest.is_paused):
-                raise DriverError(f"the container is {self.disk_faults.reason(guest.uuid)}")
-            return
+        if is_paused and (reason := self.disk_faults.reason(guest.uuid)):
+            if guest.is_being_copied or not guest.is_paused:  # A copy needs a flush, which would wait.
+                raise DriverError(f"the container is {reason}")
+            return  # It is already frozen, and the user's marker keeps it so.
         with suppress(OSError, LookupError):  # The container is between two starts.
             if (freezer := counters.freezer_of(guest)).name == counters.FREEZER_V1:
                 _set_freezer(freezer, "FROZEN" if is_paused else "THAWED")
+            elif not is_paused:  # With cgroup v2, LXC thaws only a container that it has frozen itself.
+                disk_faults.set_frozen(guest, False)
         self._lxc("freeze" if is_paused else "unfreeze", guest)
         if is_paused:
             flush(self, guest)
