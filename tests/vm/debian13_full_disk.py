@@ -28,11 +28,12 @@ def test_a_full_thin_pool_pauses_its_container_and_loses_no_write(group, start, 
     run("lvcreate", "--type=thin-pool", "--size=4M", f"--name={POOL}")
     run("lvchange", "--errorwhenfull=y", POOL)  # Otherwise, the kernel waits for a minute before it fails a write.
     run("lvcreate", "--virtualsize=64M", f"--thinpool={POOL}", "--name=volume")
+    device = run("pvs", "--noheadings", "--options=pv_name", f"--select=vg_name={GROUP}").strip()
     one = start()
     one.attach_volume(tmp_path / "socket", f"/dev/{GROUP}/volume")
     one.write("/srv")
     assert "its volume on /srv" in one.await_state(PowerState.PAUSED)
-    run("lvextend", "--size=128M", POOL)
+    run("lvextend", f"--devices={device}", "--size=128M", POOL)  # A scan of all devices would wait for the volume.
     one.await_state(PowerState.RUNNING)
     one.await_write()
     one.assert_kept("/srv")
