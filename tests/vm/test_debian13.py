@@ -124,7 +124,8 @@ def test_containers_lose_no_write_on_a_full_disk_or_a_full_thin_pool():
     before = (
         f"apt-get update -q && {INSTALL} {packages} && python3 -m venv /opt/nova0 && "
         "systemctl mask libvirtd libvirt-guests lxc lxc-net && /opt/nova0/bin/pip install -qe '.[test]' && "
-        "/opt/nova0/bin/python -m compileall -q nova0 && /opt/nova0/bin/nova0 image build tiny --container --output /srv"
+        "/opt/nova0/bin/python -m compileall -q nova0 && "
+        "/opt/nova0/bin/nova0 image build tiny --container --output /srv"
     )
     command = ["/opt/nova0/bin/python", "-m", "pytest", "--timeout=1800", "tests/vm/debian13_full_disk.py"]
     assert subprocess.run([FRESH, "--vm", "--before", before, *command], check=False).returncode == 0

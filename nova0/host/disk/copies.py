@@ -27,7 +27,7 @@ def flatten(disk: Path, target: Path, owner: Owner, check: Callable[[], None]) -
     it."""
     with QemuImg(owner) as qemu_img:
         source = qemu_img.chain(disk)
-        qemu_img.convert([f"json:{json.dumps(source)}"], "qcow2", target, check)
+        qemu_img.copy_to_file([f"json:{json.dumps(source)}"], "qcow2", target, check)
 
 
 def make_empty(target: Path, size_bytes: int, owner: Owner) -> None:
@@ -111,7 +111,7 @@ class QemuImg(ExitStack):
             source["backing"] = self.node(Path(base), info.get("backing-filename-format", "raw"))
         return source
 
-    def convert(self, source: list[str], disk_format: str, target: Path, check: Callable[[], None]) -> None:
+    def copy_to_file(self, source: list[str], disk_format: str, target: Path, check: Callable[[], None]) -> None:
         """Copy the disk that the arguments in `source` name into a file. Raise NotEnoughSpace at the reserve."""
         measured = json.loads(self.run(["measure", "--output=json", "-O", "qcow2", *source], check))
         file_server.require_space("a copy of the disk", target, measured["required"])

@@ -69,7 +69,7 @@ def test_a_copy_on_a_host_is_refused_before_it_begins(mount):
         disks.clone(disk, disk.with_name("copy.img"))
     (target := disk.with_name("copy.qcow2")).touch()
     with pytest.raises(NotEnoughSpace, match="it needs 19 MiB"), QemuImg(Owner(0, 0)) as qemu_img:
-        qemu_img.convert(["-f", "raw", qemu_img.name(disk)], "qcow2", target, lambda: None)
+        qemu_img.copy_to_file(["-f", "raw", qemu_img.name(disk)], "qcow2", target, lambda: None)
     assert target.stat().st_size == 0
 
 

@@ -137,7 +137,7 @@ class Server:
         except OSError as error:
             if error.errno not in self._temporary:
                 raise
-            path = f"{self._marker}.{errno.errorcode[error.errno]}"
+            path = f"{self._marker}.{errno.errorcode[error.errno or errno.EIO]}"
         with ExitStack() as stack:
             marker = None
             with suppress(OSError):  # The request waits even if the agent cannot be told.

@@ -280,13 +280,13 @@ class FileVolumeDriver(ServedDriver):
     def _from_image(self, image: Image, volume: Volume, new: Path, check: Check) -> None:
         with self._qemu_img() as qemu_img:
             source, _ = image.open(qemu_img, volume.size_bytes)
-            qemu_img.convert([source], "qcow2", new, check)
+            qemu_img.copy_to_file([source], "qcow2", new, check)
 
     def _convert(self, holder: Path, snapshot_id: str, disk_format: str, target: Path, check: Check) -> None:
         """Beside a daemon that writes to the file: nothing of a snapshot moves while no other is made or removed."""
         with self._qemu_img() as qemu_img:
             source = ["-U", "-l", f"snapshot.name={snapshot_id}", _named(qemu_img, holder)]
-            qemu_img.convert(source, disk_format, target, check)
+            qemu_img.copy_to_file(source, disk_format, target, check)
 
     def _resize(self, disk: Path, volume: Volume) -> None:
         """Also down: the copy of a snapshot is as large as its volume has become since."""

@@ -79,7 +79,7 @@ class InternalSnapshots(DiskSnapshots):
         self._owner.file(file := self._file_with(name))
         with QemuImg(self._owner) as qemu_img:
             source = ["-U", "-l", f"snapshot.name={name}", f"json:{json.dumps(qemu_img.chain(file))}"]
-            qemu_img.convert(source, "qcow2", target, check)
+            qemu_img.copy_to_file(source, "qcow2", target, check)
 
     def receive(self, name: str, copy: Path, directory: Path) -> None:
         if name not in _names_in(copy):
