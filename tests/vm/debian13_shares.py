@@ -15,7 +15,6 @@ from pathlib import Path
 import gevent
 
 from nova0.config import CONF
-from nova0.host.disk import shared_storage  # noqa: F401 - It declares an option that the check of a share reads.
 from tests.vm.debian13_nesting import STATE, TIMEOUT_S, Container, LxcDriver, directory
 from tests.vm.share_user import LOADER, PROGRAM, PYTHON
 from tests.waiting import wait_until

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from nova0.drivers.findings import Look
 from nova0.host.virt.driver_loader import load_driver
 from nova0.host.virt.lxc import counters, disk_faults, disks, loop_devices, root_disk, volumes
+from nova0.host.volumes.lvm import thin_pool
 from nova0.objects.errors import DriverError
 from nova0.objects.states import PowerState
 from nova0.objects.volume import AttachedVolume
@@ -100,6 +101,21 @@ def start(tmp_path, archives, monkeypatch):  # noqa: F811
             export.kill()
             export.wait()
     assert not [path for one in started for path in disk_faults.DIRECTORY.glob(f"{one.uuid}.*")]
+
+
+@pytest.mark.full
+def test_nova0s_lvm_commands_do_not_wait_for_a_paused_container(start):
+    one = start()
+    filler = small_disk.fill(one.host.directory)
+    one.write()
+    one.await_state(PowerState.PAUSED)
+    try:
+        assert (
+            thin_pool._lvm("pvs", "--reportformat=json", settings="log{report_command_log=0}").strip().startswith("{")
+        )
+    finally:
+        filler.unlink()
+    one.await_write()
 
 
 @layouts

@@ -9,6 +9,7 @@ from pathlib import Path
 from oslo_config import cfg, types
 
 from nova0.config import CONF, declare
+from nova0.host.disk import shared_storage  # noqa: F401 - It declares the option shared_storage_path.
 from nova0.host.image import cache
 from nova0.host.shares import devices, usb
 from nova0.host.volumes import backends

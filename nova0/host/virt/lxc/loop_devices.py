@@ -46,6 +46,15 @@ def in_use() -> Iterator[Loop]:
                 yield Loop(device.fileno(), (number, inode), label.rstrip(b"\0").decode(errors="replace"))
 
 
+def served() -> list[str]:
+    """Return the names of the devices whose file is the root of a mount, as that of a disk server is."""
+    found = []
+    for name in os.listdir("/sys/block"):
+        with suppress(OSError), open(f"/sys/block/{name}/loop/backing_file") as file:
+            found += [name] * (file.read() == "/\n")
+    return found
+
+
 def path_of(descriptor: int) -> str:
     """Return the node of an open device."""
     return os.readlink(f"/proc/self/fd/{descriptor}")

@@ -6,10 +6,12 @@ import json
 import os
 import re
 from dataclasses import dataclass
+from pathlib import Path
 
 import gevent
 from gevent.util import wrap_errors
 
+from nova0.host.virt.lxc import disk_server, loop_devices
 from nova0.objects.errors import VolumeError
 from nova0.objects.fields import one_line
 from nova0.system import programs
@@ -139,18 +141,28 @@ def _parse(row: dict[str, str]) -> LogicalVolume | None:
 
 
 def _report(subject: str, fields: str) -> list[dict[str, str]]:
-    settings = '--config=report{compact_output=0 binary_values_as_numeric=0 list_item_separator=","}'
+    settings = 'report{compact_output=0 binary_values_as_numeric=0 list_item_separator=","}'
     settings += " log{report_command_log=0}"  # Recent versions would put errors into the JSON.
-    output = _lvm("lvs", settings, "--reportformat=json", "--units=b", "--nosuffix", f"--options={fields}", subject)
+    output = _lvm(
+        "lvs", "--reportformat=json", "--units=b", "--nosuffix", f"--options={fields}", subject, settings=settings
+    )
     try:
         return list(json.loads(output)["report"][0]["lv"])
     except (ValueError, LookupError):
         raise VolumeError(f"the output of lvs cannot be parsed: run `lvs --reportformat json {subject}`") from None
 
 
-def _lvm(*words: str) -> str:
+def _device_filter() -> str:
+    """Return a setting that hides the disks of containers while one of them waits, because LVM reads every device."""
+    names = loop_devices.served() if any(Path(disk_server.WAITING).glob("*.E*")) else []
+    return 'devices{filter=["r#^/dev/(' + "|".join(names) + ')$#"]}' if names else ""
+
+
+def _lvm(*words: str, settings: str = "") -> str:
     """Run a command and return its output. It is never killed, because that could leave a device suspended."""
     environment = {**os.environ, "LC_ALL": "C", "PATH": os.environ.get("PATH", os.defpath) + ":/usr/sbin:/sbin"}
+    if settings := f"{settings} {_device_filter()}".strip():
+        words = (words[0], f"--config={settings}", *words[1:])
     running = gevent.spawn(wrap_errors(OSError, programs.run), ["lvm", *words], env=environment)
     running.join(COMMAND_TIMEOUT_S)
     if not running.ready():
