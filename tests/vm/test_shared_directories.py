@@ -131,6 +131,9 @@ def test_a_container_creates_privileged_files_everywhere_but_in_a_share(lab):
         subprocess.run(command, input=CHMOD_32, text=True, check=True)
         program = "/tools/chmod32"
     lab.launch("system", "box", "--share", "guarded:/m", *TOOLS)
+    runtime = "unshare -m sh -ec 'mount -o rbind / /mnt; cd /mnt; pivot_root . mnt' 2>&1; true"
+    assert "not permitted" in lab.shell("box", runtime)  # LXC's own filter applies too, also to the first process.
+    assert len(set(lab.shell("box", "grep -h Seccomp_filters /proc/1/status /proc/self/status").splitlines())) == 1
     own = lab.use("box", "/dev", "privileges", program)
     missing = dict.fromkeys(("fsopen", "io_uring", "openat2", "setxattrat"), "ENOSYS")
     assert own == dict.fromkeys(own, "") | missing | {"device": "EPERM"}

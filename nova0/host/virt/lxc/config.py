@@ -102,9 +102,12 @@ def text(instance: Instance, first_id: int, cgroups: Path = CGROUPS) -> str:
     return "".join(f"lxc.{name} = {value}\n" for name, value in settings) + confinement()
 
 
-def with_common_ids(configuration: str) -> str:
-    """Return the configuration of a container that has a directory through bindfs."""
-    return re.sub(r"(?m)^(lxc\.idmap = [ug] 0) \d+", rf"\1 {COMMON_ID}", configuration)
+def for_directories(configuration: str, *, has_common_ids: bool) -> str:
+    """Return the configuration with which a container runs that has shared directories."""
+    if has_common_ids:
+        configuration = re.sub(r"(?m)^(lxc\.idmap = [ug] 0) \d+", rf"\1 {COMMON_ID}", configuration)
+    # Without this setting, LXC omits its own seccomp profile, because the guard has already loaded a filter.
+    return f"{configuration}lxc.seccomp.allow_nesting = 1\n"
 
 
 def _limits(instance: Instance, cgroups: Path) -> list[tuple[str, object]]:

@@ -14,7 +14,7 @@ from nova0.objects.errors import DriverError
 from nova0.system import programs
 from nova0.system.container_ids import COMMON_ID
 
-COMMON_CONFIG = "config-common"  # A container that has a directory through bindfs runs with this configuration.
+DIRECTORIES_CONFIG = "config-directories"  # A container runs with this configuration, unless it is missing or empty.
 
 
 class ContainerControl(SupervisedDriver):
@@ -25,6 +25,7 @@ class ContainerControl(SupervisedDriver):
         self.disk_faults = DiskFaults(self)
 
     def lxc_command(self, command: str, guest: Guest) -> list[str]:
+        special = guest.directory / DIRECTORIES_CONFIG
         return [
             f"lxc-{command}",
             "--lxcpath",
@@ -32,7 +33,7 @@ class ContainerControl(SupervisedDriver):
             "--name",
             guest.uuid,
             "--rcfile",
-            f"{guest.directory}/{COMMON_CONFIG if Setup.of(guest).bindfs else 'config'}",
+            str(special if special.exists() and special.stat().st_size else guest.directory / "config"),
         ]
 
     def _lxc(self, command: str, guest: Guest, *options: str) -> str:

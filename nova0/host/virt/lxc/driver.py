@@ -40,7 +40,7 @@ from nova0.host.virt.lxc import (
     root_disk,
 )
 from nova0.host.virt.lxc import disks as files
-from nova0.host.virt.lxc.control import COMMON_CONFIG, ContainerControl
+from nova0.host.virt.lxc.control import DIRECTORIES_CONFIG, ContainerControl
 from nova0.host.virt.lxc.sessions import ContainerConsoles
 from nova0.host.virt.lxc.setup import Setup
 from nova0.host.virt.lxc.snapshots import ContainerSnapshots
@@ -267,8 +267,10 @@ class LxcDriver(ContainerControl):
         mount = files.root_mount_command(disk, self.first_id_of(guest), mode)
         stop = f"exec {shlex.join(programs.python_module(out_of_memory.__name__))}\n"
         launcher = directories.launcher(setup, has_overlay=has_overlay)
-        common = config.with_common_ids((guest.directory / "config").read_text()) if setup.bindfs else ""
-        for name, text in {"overlay": mount, "stop-hook": stop, "launcher": launcher, COMMON_CONFIG: common}.items():
+        plain = (guest.directory / "config").read_text()
+        special = config.for_directories(plain, has_common_ids=bool(setup.bindfs)) if launcher else ""
+        scripts = {"overlay": mount, "stop-hook": stop, DIRECTORIES_CONFIG: special, "launcher": launcher}
+        for name, text in scripts.items():
             if not (path := guest.directory / name).exists() or path.read_text() != text:
                 atomic_file.write(path, text, sync=False)
 

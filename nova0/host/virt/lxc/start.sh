@@ -39,8 +39,7 @@ for program in /usr/sbin/newuidmap /usr/sbin/newgidmap /sbin/newuidmap /sbin/new
     if [ -x $program ]; then mount --bind /dev/null $program; fi
 done
 launcher= config=config
-if [ -s launcher ]; then launcher="sh launcher"; fi # It mounts the shared directories.
-if [ -s config-common ]; then config=config-common; fi # It has other IDs, for a directory that bindfs serves.
+if [ -s launcher ]; then launcher="sh launcher" config=config-directories; fi # It mounts the shared directories.
 setpriv --pdeathsig KILL $launcher env PATH=/usr/sbin:/sbin "$(command -v lxc-start)" \
     --foreground --lxcpath "$lxcpath" --name "$name" --rcfile "$PWD/$config" \
     ${network:--s lxc.net.0.type=empty} "$@" || status=$?
