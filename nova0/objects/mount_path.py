@@ -9,7 +9,8 @@ from typing import NamedTuple
 _WITHOUT_EFFECT = {"z", "Z", "cached", "delegated", "consistent", "private", "rprivate"}
 _PROPAGATION = {"shared", "rshared", "slave", "rslave"}
 _KNOWN = {"ro", "rw", "nocopy", *_WITHOUT_EFFECT, *_PROPAGATION}
-_RECOGNIZED = {"readonly", "read-only", *_KNOWN}  # A misspelled option must not become a part of the path either.
+# Misspelled options and those of Podman must not become a part of the path either.
+_RECOGNIZED = {"readonly", "read-only", "u", "o", "idmap", "noexec", "nosuid", "nodev", "rbind", *_KNOWN}
 
 
 class MountPath(NamedTuple):

@@ -36,6 +36,7 @@ def test_options_have_their_meaning(text, expected):
         ("RO", "'RO' is not"),
         ("readonly", "is not"),
         ("ro,U", "'U'"),
+        ("U", "'U'"),
         ("ro,rw", "contradict"),
     ],
 )

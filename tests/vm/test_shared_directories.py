@@ -225,6 +225,30 @@ def test_containers_share_locks_and_pages_on_a_file_system_without_id_mapping(la
     wait_until(lambda: processes(lab, "bindfs") == daemons, "bindfs exits with its last container")
 
 
+@pytest.mark.full
+def test_two_writers_of_the_same_files_get_them_in_the_same_way_in_any_order(lab):
+    outer, directory = lab.share("outer"), lab.share("outer/inner")
+    (outer / "setgid").touch()
+    (outer / "setgid").chmod(0o2775)
+    lab.launch("system", "first", "--share", "inner:/db", *TOOLS)
+    lab.launch("system", "reader", "--share", "inner:/db:ro")
+    lab.launch("system", "second", *TOOLS)
+    refusal = lab.refusal("lab1", "share", "attach", "outer", "second", "/m", "--restart")
+    assert f"no locks in common with server {lab.servers()['first']['id']}, which must be stopped" in refusal
+    lab.do("stop", "first")
+    lab.nova0("lab1", "share", "attach", "outer", "second", "/m", "--restart", check=False)
+    assert "restart the one that has it read-only" in lab.warnings("restart", "--hard", "second")
+    assert "restart the one that has it read-only" in lab.warnings("show", "reader")
+
+    lab.do("stop", "second")
+    assert "another container writes to the same files" in lab.warnings("start", "first")
+    assert "restart the one" not in lab.warnings("restart", "reader") + lab.warnings("start", "second")
+    commit_together(lab, directory, {"first": "/db", "second": "/m/inner"}, "wal")
+    (outer / "setgid").unlink()
+    lab.do("stop", "first", "second", "reader")
+    assert "warning" not in lab.warnings("start", "reader", "first", "second")
+
+
 def test_dockers_options_never_become_a_part_of_a_path(lab):
     lab.share("media")
     lab.do("volume", "create", "html", 1)

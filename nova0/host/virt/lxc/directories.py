@@ -42,7 +42,7 @@ _EXPLANATIONS = {
     UNCHECKED: "the host could not search all of {path} for setuid files in time. An administrator can disable "
     "scan_shared_directories",
     UNGUARDED: "the host is itself a container whose manager intercepts system calls",
-    OVERLAPS: "another container has the same files through bindfs. Stop all of them, and start them again",
+    OVERLAPS: "another container writes to the same files through bindfs. `nova0 show` gives its reason",
 }
 
 
@@ -50,51 +50,90 @@ def shared_by(setup: Setup) -> list[Share]:
     return [one for one in setup.shares if one.kind == DIRECTORY]
 
 
-def choose(shares: list[Share], running: Iterable[Setup], *, scans: bool = True) -> dict[str, list[FileSystem]]:
-    """Return the file systems that need bindfs, by share ID. Raise DriverError.
+def choose(setup: Setup, running: dict[str, Setup], stopped: Iterable[Setup], *, scans: bool = True) -> None:
+    """Record in `setup` which file systems are mapped, and which need bindfs. Raise DriverError.
 
-    Containers that have the same files must get them in the same way, so the choice for the running ones holds.
+    Writers of the same files must get them in the same way. Running ones decide, or else all that the host has, so that
+    the order of their starts does not matter. `running` has the other containers that run, by ID.
     """
-    others = [
-        (share, one.bindfs.get(share.id)) for one in running if one.bindfs is not None for share in shared_by(one)
-    ]
-    served = [one for _, theirs in others for one in theirs or ()]
-    scanned = [share.source for share, theirs in others if not share.read_only and not theirs]
-    unscanned = [one for one in shares if not one.read_only and not any(_is_in(one.source, top) for top in scanned)]
-    chosen = {}
-    for share in shares:
-        scan_s = SCAN_TIMEOUT_S / len(unscanned) if scans and CONF.scan_shared_directories and share in unscanned else 0
-        try:
-            output = machine.run(*programs.python_module(directory_mounts.__name__), "check", str(scan_s), share.source)
-            found = msgspec.json.decode(output, type=list[FileSystem])
-        except (DriverError, msgspec.DecodeError) as error:
-            raise DriverError(f"share {share.name} cannot be opened: {error}") from None
-        for one in found:
-            if not one.reason and any(_overlap(one, other) for other in served):
+    own, others = shared_by(setup), running.values()
+    served = [one for other in others for one in _parts(other.bindfs) if one.is_writable]
+    mapped = {uuid: [one for one in _parts(other.mapped) if one.is_writable] for uuid, other in running.items()}
+    decided = [one.path for parts in (served, *mapped.values()) for one in parts]
+    waiting = [one for other in stopped for one in shared_by(other) if not one.read_only and not _meets(one, decided)]
+    shares = list(own)
+    for share in shares:  # The list grows by the stopped writers that overlap with it.
+        shares += [one for one in waiting if one not in shares and _meets(one, [share.source])]
+    searched = [one.path for parts in mapped.values() for one in parts]
+    found = _inspect(shares, own, searched if scans and CONF.scan_shared_directories else ["/"])
+    parts = [one for theirs in found for one in theirs]
+    served += [one for one in parts if one.reason and one.is_writable]
+    for other in served:  # This list grows too.
+        for one in parts:
+            if not one.reason and _overlap(one, other):
                 one.reason = OVERLAPS
-        if needed := [one for one in found if one.reason]:
+                served += [one] * one.is_writable
+    setup.bindfs, setup.mapped = {}, {}
+    for share, theirs in zip(own, found, strict=False):
+        setup.mapped[share.id] = [one for one in theirs if not one.reason]
+        for one in (one for one in theirs if one.reason):
+            setup.bindfs.setdefault(share.id, []).append(one)
             if shutil.which("bindfs") is None:
+                raise DriverError(f"share {share.name} needs bindfs ({install_hint('bindfs')}): {_why(share, one)}")
+            for uuid in (uuid for uuid in mapped if one.is_writable and any(_overlap(one, it) for it in mapped[uuid])):
                 raise DriverError(
-                    f"share {share.name} needs bindfs ({install_hint('bindfs')}): {_why(share, needed[0])}"
+                    f"share {share.name} would have no locks in common with server {uuid}, which must be stopped "
+                    f"first. The share needs bindfs, because {_why(share, one)}"
                 )
-            chosen[share.id] = needed
-    return chosen
 
 
-def warnings(setup: Setup) -> list[str]:
-    """Return a sentence for each directory of a container that does not behave like the host's own."""
-    if setup.bindfs is None:
-        return [
-            f"share {one.name} has no locks in common with the host or other containers, which can damage a database, "
-            "until this container is stopped and started"
-            for one in shared_by(setup)
+def _inspect(shares: list[Share], own: list[Share], searched: list[str]) -> list[list[FileSystem]]:
+    """Return the file systems of each share, and search the writable ones that are outside the paths in `searched`."""
+    unsearched = {
+        one.source for one in shares if not one.read_only and not any(_is_in(one.source, it) for it in searched)
+    }
+    outputs: dict[tuple[str, bool], str] = {}
+    found = []
+    for share in shares:
+        scan_s = SCAN_TIMEOUT_S / len(unsearched) if not share.read_only and share.source in unsearched else 0
+        command = [*programs.python_module(directory_mounts.__name__), "check", str(scan_s), share.source]
+        try:
+            if (key := (share.source, share.read_only)) not in outputs:
+                outputs[key] = machine.run(*command)
+            parts = msgspec.json.decode(outputs[key], type=list[FileSystem])
+        except (DriverError, msgspec.DecodeError) as error:
+            if share in own:
+                raise DriverError(f"share {share.name} cannot be opened: {error}") from None
+            parts = []
+        found.append([msgspec.structs.replace(one, is_writable=not share.read_only) for one in parts])
+    return found
+
+
+def warnings(setup: Setup, running: Iterable[Setup]) -> list[str]:
+    """Return a sentence for each directory that a container does not have in common with the host or the others."""
+    found, others = [], list(running)
+    for share in shared_by(setup):
+        if setup.bindfs is None:
+            found.append(
+                f"share {share.name} has no locks in common with the host or other containers, which can damage a "
+                "database, until this container is stopped and started"
+            )
+            continue
+        if served := setup.bindfs.get(share.id, []):
+            found.append(
+                f"share {share.name} has no locks, shared mappings, file events or ACLs in common with the host, "
+                f"because {_why(share, served[0])}"
+            )
+        pairs = [(one, it) for other in others for one in served for it in _parts(other.mapped)]
+        pairs += [
+            (one, it) for other in others for one in setup.mapped.get(share.id, []) for it in _parts(other.bindfs)
         ]
-    return [
-        f"share {one.name} has no locks, shared mappings, file events or ACLs in common with the host, because "
-        + _why(one, setup.bindfs[one.id][0])
-        for one in shared_by(setup)
-        if one.id in setup.bindfs
-    ]
+        if any(_overlap(one, other) and (one.is_writable or other.is_writable) for one, other in pairs):
+            found.append(
+                f"share {share.name} has no locks in common with another container, because only one of them has it "
+                "through bindfs: restart the one that has it read-only"
+            )
+    return found
 
 
 def launcher(setup: Setup, *, has_overlay: bool) -> str:
@@ -113,6 +152,14 @@ def _why(share: Share, served: FileSystem) -> str:
     """Name the path in the container, because only an administrator may see that on the host."""
     path = PurePath(share.path + served.path.removeprefix(share.source), served.file)
     return _EXPLANATIONS[served.reason].format(path=one_line(str(path))[:200])
+
+
+def _parts(by_share: dict[str, list[FileSystem]] | None) -> list[FileSystem]:
+    return [one for parts in (by_share or {}).values() for one in parts]
+
+
+def _meets(share: Share, paths: list[str]) -> bool:
+    return any(_is_in(share.source, path) or _is_in(path, share.source) for path in paths)
 
 
 def _overlap(one: FileSystem, other: FileSystem) -> bool:

@@ -12,7 +12,7 @@ import shutil
 import socket
 import tempfile
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, suppress
 from functools import partial
 from itertools import count
@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import ClassVar
 
 import gevent
+import msgspec
 from msgspec.structs import replace
 
 from nova0.disk_image import layout
@@ -231,7 +232,7 @@ class LxcDriver(ContainerControl):
         with self.step(f"starting guest {uuid}"):
             setup, started = Setup.of(guest), guest.directory / helper.STARTED
             sources.check(setup.shares, self.host, self.state_dir)
-            setup.bindfs = directories.choose(directories.shared_by(setup), self._running_setups())
+            self._choose_mounts(guest, setup)
             devices.update(uuid, sources.device_numbers(setup.shares))
             if setup.is_application:
                 text = application.resolve_user(
@@ -247,18 +248,28 @@ class LxcDriver(ContainerControl):
         except DriverError:
             if not (setup.is_application and started.exists()):  # An application may finish at once.
                 raise
+        others = self._other_setups(guest, running=True).values()
         mounts = [(f"share {one.name}", one.path) for one in setup.shares]
         mounts += [("a volume", one.path) for one in setup.volumes.values()]
-        _log_warnings(guest, [*mount_path.warnings(mounts), *directories.warnings(setup)])
+        _log_warnings(guest, [*mount_path.warnings(mounts), *directories.warnings(setup, others)])
 
-    def _running_setups(self) -> Iterator[Setup]:
-        return (Setup.of(one) for one in list(self._guests.values()) if one.monitor)
+    def _other_setups(self, guest: Guest, *, running: bool) -> dict[str, Setup]:
+        setups = {}
+        for other in list(self._guests.values()) if directories.shared_by(Setup.of(guest)) else ():
+            with suppress(OSError, msgspec.DecodeError):  # A damaged container must not keep the others from starting.
+                if other is not guest and bool(other.monitor) == running:
+                    setups[other.uuid] = Setup.of(other)
+        return setups
+
+    def _choose_mounts(self, guest: Guest, setup: Setup, *, scans: bool = True) -> None:
+        running, stopped = (self._other_setups(guest, running=one) for one in (True, False))
+        directories.choose(setup, running, stopped.values(), scans=scans)
 
     def share_warnings(self, uuid: str) -> list[str]:
         setup = Setup.of(guest := self.guest(uuid))
         if not guest.monitor:  # Only a start searches the files.
-            setup.bindfs = directories.choose(directories.shared_by(setup), self._running_setups(), scans=False)
-        return directories.warnings(setup)
+            self._choose_mounts(guest, setup, scans=False)
+        return directories.warnings(setup, self._other_setups(guest, running=True).values())
 
     def _write_scripts(self, guest: Guest, setup: Setup) -> None:
         """Write the commands that start.sh runs. A restored snapshot may have changed the layout of the disk."""

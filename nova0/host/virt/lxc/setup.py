@@ -36,6 +36,7 @@ class FileSystem(msgspec.Struct):
     mount_point: str
     reason: str  # It needs bindfs for this reason, if any.
     file: str  # The reason concerns this file, relative to `path`.
+    is_writable: bool = False
 
 
 class Setup(msgspec.Struct, kw_only=True):
@@ -45,6 +46,7 @@ class Setup(msgspec.Struct, kw_only=True):
     shares: list[Share] = []
     # The last start has served these parts of each share through bindfs. None means that an earlier release started it.
     bindfs: dict[str, list[FileSystem]] | None = None
+    mapped: dict[str, list[FileSystem]] = {}  # These are the other parts.
     # The remaining fields are set only for an OCI image.
     user: str = ""
     uid: int = 0
