@@ -128,6 +128,7 @@ class PowerState(IntEnum):
 
 GUEST_POWERED_OFF = "the guest powered off"  # A host reports this reason only when it has observed the event.
 START_PENDING = "the start has failed and will be retried"  # A host begins its reason with this text.
+DISK_PAUSES = ("paused because ", "paused by an I/O error ")  # The reason for a pause that a disk has caused has one.
 _STATUS = {
     VmState.BUILDING: "BUILD",
     VmState.ACTIVE: "ACTIVE",

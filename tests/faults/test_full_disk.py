@@ -8,11 +8,15 @@ import resource
 import subprocess
 import sys
 from contextlib import suppress
+from types import SimpleNamespace
 
 import pytest
 import requests
 
+from nova0.cli.failure import Failure
+from nova0.cli.machine import start
 from tests.faults.processes import Cloud
+from tests.small_disk import fill as fill_at_once
 from tests.waiting import wait_until
 
 V3 = "/identity/v3"
@@ -220,3 +224,18 @@ def test_a_controller_that_starts_on_a_full_disk_says_why(tmp_path):
         assert requests.get(f"{cloud.url}/").status_code in (200, 300)
     finally:
         cloud.stop()
+
+
+def test_a_supervisor_that_cannot_start_on_a_full_disk_is_explained(small_disk):
+    for name in ("run", "log"):
+        (small_disk / name).mkdir()
+    filler = fill_at_once(small_disk)
+    role = SimpleNamespace(runs=["host"], follow_demotion=lambda path: False)
+    supervisor = subprocess.Popen(
+        [sys.executable, "-m", "nova0.cli.machine.supervise", "daemon"],
+        env={**os.environ, "NOVA0_STATE_PATH": str(small_disk)},
+        stderr=subprocess.DEVNULL,
+    )
+    with supervisor, pytest.raises(Failure, match=f"the disk of {small_disk} is full"):
+        start.wait_ready(role, small_disk, supervisor)
+    filler.unlink()

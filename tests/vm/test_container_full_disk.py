@@ -11,11 +11,12 @@ import pytest
 from msgspec.structs import replace
 
 from nova0.drivers.findings import Look
+from nova0.host.guests.records import Record, Records
 from nova0.host.virt.driver_loader import load_driver
 from nova0.host.virt.lxc import counters, disk_faults, disks, loop_devices, root_disk, volumes
 from nova0.host.volumes.lvm import thin_pool
-from nova0.objects.errors import DriverError
-from nova0.objects.states import PowerState
+from nova0.objects.errors import DriverError, NotRunning
+from nova0.objects.states import ConsoleKind, PowerState
 from nova0.objects.volume import AttachedVolume
 from tests import oci, small_disk
 from tests.vm.hosts import run
@@ -130,6 +131,9 @@ def test_a_full_disk_pauses_a_container_and_loses_no_write(start, is_shared):
     assert str(one.disk) in run("losetup", "--list", "--output=BACK-FILE,BACK-INO")  # Other programs do not wait.
     with pytest.raises(DriverError, match="the container is paused because"):
         one.host.exported(one.instance)
+    with pytest.raises(NotRunning, match="free space on this host"):
+        one.host.driver.consoles().open(one.uuid, ConsoleKind.EXEC)
+    assert one.host.driver.find(one.uuid).no_space
 
     filler.unlink()
     assert one.await_state(PowerState.RUNNING) == ""
@@ -140,13 +144,19 @@ def test_a_full_disk_pauses_a_container_and_loses_no_write(start, is_shared):
 
 def test_a_new_agent_resumes_the_container_unless_its_user_has_paused_it(start):
     one = start()
+    Records("lab1", one.host.directory).keep(Record(instance=one.instance, generation=1))
     filler = small_disk.fill(one.host.directory)
     one.write()
     one.await_state(PowerState.PAUSED)
+    assert one.issues()[0].startswith(f"container {one.instance.name} ({one.uuid}) is paused")
     one.host.driver.close()
     driver = one.host.driver = load_driver("lxc", "lab1", "images", one.host.directory)[0]
     driver.unpause(one.uuid)
     assert "no space" in driver.find(one.uuid).reason and one.is_frozen()
+    driver.pause(one.uuid)
+    driver.unpause(one.uuid)
+    wait_until(one.is_frozen, "the pause for the disk continues")
+    assert "no space" in driver.find(one.uuid).reason and not one.guest.is_paused
     driver.pause(one.uuid)
 
     filler.unlink()

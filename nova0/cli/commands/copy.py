@@ -33,7 +33,7 @@ def run(args: argparse.Namespace) -> int:
     source = servers.find(cloud, args.server)
     servers.refuse_taken(cloud, args.name)
     body = {"server_id": source["id"], "name": args.name, "with_volumes": not args.no_volumes}
-    with servers.with_way_out(source):
+    with servers.with_way_out(cloud, source):
         operation = workflows.start(cloud, "copy-server", body)
     results = workflows.wait(cloud, operation, quiet=args.json)["results"]
     (server, *volumes), skipped = (

@@ -76,7 +76,7 @@ def run(args: argparse.Namespace) -> Result | int:
     else:
         image = nouns.IMAGE.find(cloud, args.image)
         body, version = body | {"image_id": image["id"]}, f"{image['name']} ({oci.short_digest(image) or image['id']})"
-    with servers.with_way_out(server):
+    with servers.with_way_out(cloud, server):
         operation = workflows.start(cloud, "update-application", body)
     for _ in workflows.results(cloud, operation, quiet=args.json):
         pass

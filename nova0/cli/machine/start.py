@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -21,6 +22,7 @@ from nova0.system import log_files
 
 LOOK_EVERY_S = 0.02
 MAX_POLL_INTERVAL_S = 2.0
+MIN_FREE_BYTES = 1 << 20  # With less free space, a process may be unable to log why it could not start.
 
 
 @dataclass
@@ -138,7 +140,9 @@ def wait_ready(
                     f"{state_path} is in use by a nova0 process that is not visible from here (another container?): "
                     "stop it, or set NOVA0_STATE_PATH to another directory"
                 )
-            raise Failure(refused or f"the supervisor exited immediately: see {state_path}/log/up.log")
+            raise Failure(
+                refused or _full_disk(state_path) or f"the supervisor exited immediately: see {state_path}/log/up.log"
+            )
         if refused:
             running.end()
             raise Failure(refused)
@@ -146,12 +150,20 @@ def wait_ready(
             running.end()
             waiting = ", ".join(name for name in role.runs if name not in ready)
             raise Failure(
-                f"{waiting}: not ready within {CONF.start_timeout_s:g} s: see {state_path}/log/. "
+                _full_disk(state_path)
+                or f"{waiting}: not ready within {CONF.start_timeout_s:g} s: see {state_path}/log/. "
                 "On a slow machine, raise the option start_timeout_s"
             )
         # On a slow machine, frequent polls of the ready files would take the CPU from the starting processes.
         time.sleep(min(max(LOOK_EVERY_S, (time.monotonic() - began) / 100), MAX_POLL_INTERVAL_S))
     return running
+
+
+def _full_disk(state_path: Path) -> str:
+    """Return an error message if the state directory has no free space, or else nothing."""
+    if shutil.disk_usage(state_path).free >= MIN_FREE_BYTES:
+        return ""
+    return f"nova0 cannot start, because the disk of {state_path} is full: free space there, and try again"
 
 
 def _size(state_path: Path, name: str) -> int:

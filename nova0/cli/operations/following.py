@@ -33,7 +33,7 @@ def follow(
     over with its `last_step`."""
     path, progress = f"/servers/{server['id']}", Progress(quiet=args.json)
     try:
-        with servers.with_way_out(server):
+        with servers.with_way_out(cloud, server):
             answer = cloud.ask(*call, json=body, headers=dict(_WITH_EVENTS), within_s=_ANSWERED_WITHIN_S)
         history = f"{path}/os-instance-actions/{answer.headers['X-OpenStack-Request-Id']}"
         while not args.no_wait:

@@ -75,6 +75,7 @@ def stop(cloud: Cloud, names: Sequence[str], wait: bool = True) -> Iterator[Outc
         if _rests(server, "SHUTOFF"):
             return "is stopped already"
         if server["status"] == "PAUSED":  # it cannot hear
+            servers.refuse_disk_pause(cloud, server)
             again = f"nova0 start {servers.typed(server['name'])}"
             raise Failure(f"the server is paused: run `{again}` first, or `nova0 restart --hard`")
         _ask(cloud, server, "os-stop")
@@ -160,7 +161,7 @@ def _each(
 
 
 def _ask(cloud: Cloud, server: Server, action: str, how: Any = None) -> None:
-    with servers.with_way_out(server):
+    with servers.with_way_out(cloud, server):
         cloud.post("compute", f"/servers/{server['id']}/action", {action: how})
 
 
@@ -193,9 +194,9 @@ def _until(cloud: Cloud, status: str, said: str) -> Callable[[Server], str]:
             if status == "ACTIVE":
                 mount_warnings.warn(cloud, server["id"], server["name"])
             return said
-        raise Failure(
-            f"the server is {now['status']}: {servers.reason(cloud, now) or why or 'another request changed its state'}"
-        )
+        if not (why and now["status"] == "PAUSED"):
+            why = servers.reason(cloud, now) or why
+        raise Failure(f"the server is {now['status']}: {why or 'another request changed its state'}")
 
     return ended
 

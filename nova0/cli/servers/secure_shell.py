@@ -87,6 +87,7 @@ def command_line(args: argparse.Namespace, name: str, *, prefers_ssh: bool = Fal
     if not servers.addresses(server) and not is_application and not (may_enter and server["status"] not in _RUNS):
         raise Failure(f"{server['name']} has no address: `nova0 log {servers.typed(server['name'])}` shows its console")
     if server["status"] not in _RUNS:
+        servers.refuse_disk_pause(cloud, server, server["name"])
         runs_again = f"start {servers.typed(server['name'])}` starts it"
         remedy = runs_again if server["status"] in ("SHUTOFF", "PAUSED", "SUSPENDED") else "ps` shows more"
         raise Failure(f"{server['name']} is {server['status']}, not ACTIVE: `nova0 {remedy}")

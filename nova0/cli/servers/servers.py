@@ -11,6 +11,7 @@ from typing import Any
 from nova0.cli import near
 from nova0.cli.cloud.cloud import Cloud, NotFound
 from nova0.cli.failure import Failure
+from nova0.objects.states import DISK_PAUSES
 
 POLL_S = 0.25
 FAKE_MARK = "] fake guest "  # in the first line on the console of one that a fake host pretends
@@ -99,10 +100,24 @@ def reason(cloud: Cloud, server: dict[str, Any]) -> str:
         return ""
     try:
         actions = cloud.get("compute", f"/servers/{server['id']}/os-instance-actions")["instanceActions"]
+        if server["status"] == "PAUSED" and actions:  # A failed request does not change why the server is paused.
+            if actions[0].get("message") == "Error" and _is_disk_pause(why := failed_action(cloud, server["id"])):
+                return why
+            actions = [one for one in actions if one.get("message") != "Error"]
     except Failure:  # it was deleted meanwhile
         return ""
     message = actions[0].get("message") if actions else None
     return "" if message in (None, "Error") else str(message)
+
+
+def refuse_disk_pause(cloud: Cloud, server: dict[str, Any], subject: str = "the server") -> None:
+    """Raise Failure with the reason if a disk has caused the server's pause, which `nova0 start` cannot end."""
+    if server["status"] == "PAUSED" and _is_disk_pause(why := reason(cloud, server)):
+        raise Failure(f"{subject} is PAUSED: {why}")
+
+
+def _is_disk_pause(why: str) -> bool:
+    return any(words in why for words in DISK_PAUSES)
 
 
 def is_pretended(cloud: Cloud, server_id: str) -> bool:
@@ -134,11 +149,13 @@ def console(cloud: Cloud, server_id: str, lines: int | None = None) -> str:
 
 
 @contextmanager
-def with_way_out(server: dict[str, Any]) -> Iterator[None]:
+def with_way_out(cloud: Cloud, server: dict[str, Any]) -> Iterator[None]:
     """Around the request for an action: where the server's state refuses it, the Failure says how to leave that."""
     try:
         yield
     except Failure as failure:
+        if "paused" in failure.message:
+            refuse_disk_pause(cloud, server)
         if "vm_state" not in failure.message or server["status"] not in _WAYS_OUT:
             raise
         ways = " or ".join(f"`nova0 {verb} {typed(server['name'])}`" for verb in _WAYS_OUT[server["status"]])

@@ -15,7 +15,7 @@ from uuid import uuid4
 from nova0.host.guests.guests import OFF, Guests
 from nova0.host.guests.lease import is_evacuated_automatically
 from nova0.host.guests.records import Record, checked_uuid
-from nova0.host.operations.power_off import shut_down
+from nova0.host.operations.power_off import refuse_disk_pause, refuse_restart_without_space, shut_down
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import DriverError, InstanceNotFound, NetworkError, StartRefused
 from nova0.objects.host import MOST_LOCAL_ACTIONS, GuestInfo, LocalAction
@@ -31,6 +31,7 @@ def start(guests: Guests, uuid: str, action: Action | None = "start") -> GuestIn
         record = guests.record(uuid, generation)
         _startable(guests, uuid)
         if guests.info(uuid).power_state not in (*OFF, PowerState.SUSPENDED):
+            refuse_disk_pause(guests, uuid)
             return guests.info(uuid)
         for port in record.instance.ports:
             try:
@@ -70,6 +71,7 @@ def reboot(guests: Guests, uuid: str, shutdown_timeout_s: float) -> GuestInfo:
     generation = _startable(guests, uuid).generation
     with guests.work_on(uuid, generation):
         _startable(guests, uuid)
+        refuse_restart_without_space(guests, uuid)
         if not shut_down(guests, uuid, generation, shutdown_timeout_s):
             guests.driver.cut_power(uuid)
         return start(guests, uuid, "reboot")

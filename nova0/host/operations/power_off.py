@@ -5,12 +5,15 @@ from __future__ import annotations
 import time
 from contextlib import nullcontext
 
+import gevent
+
+from nova0.host.compute import disk_errors
 from nova0.host.guests.guests import OFF, Guests
 from nova0.host.guests.records import checked_uuid
 from nova0.host.operations.start import start_with_permission
 from nova0.objects.errors import DriverError
 from nova0.objects.host import GuestInfo
-from nova0.objects.states import PowerState
+from nova0.objects.states import DISK_PAUSES, PowerState
 
 ASK_AGAIN_S = 10.0  # a guest that boots, or sits at a menu, misses the first request
 SOFT_REBOOT_S = 120.0  # how long a guest may take to shut down for its reboot
@@ -32,6 +35,7 @@ def reboot(guests: Guests, uuid: str, generation: int, hard: bool) -> GuestInfo:
     """See ComputeAPI.reboot. A guest that does not run needs the controller's permission, as any start."""
     checked_uuid(uuid)
     with guests.overtaking(uuid, generation) if hard else nullcontext(), guests.work_on(uuid, generation):
+        refuse_restart_without_space(guests, uuid)
         found = guests.driver.find(uuid)
         if found is None and guests.records.get(uuid):  # somebody removed it from the hypervisor
             start_with_permission(guests, uuid, generation, None)
@@ -59,6 +63,21 @@ def reboot(guests: Guests, uuid: str, generation: int, hard: bool) -> GuestInfo:
         return guests.info(uuid)
 
 
+def refuse_restart_without_space(guests: Guests, uuid: str) -> None:
+    """Raise DriverError if the host's disk is full, so that a guest could be stopped but not started again."""
+    if (found := guests.driver.find(uuid)) and found.no_space:
+        raise DriverError(f"{guests.host}: the guest was not restarted: it is {found.reason}")
+    if record := guests.records.get(uuid):
+        guests.records.keep(record)  # This write fails on a full disk.
+
+
+def refuse_disk_pause(guests: Guests, uuid: str) -> None:
+    """Raise DriverError if the guest is paused because one of its disks cannot be written."""
+    info = guests.info(uuid)
+    if info.power_state == PowerState.PAUSED and any(words in info.reason for words in DISK_PAUSES):
+        raise DriverError(info.reason)
+
+
 def pause(guests: Guests, uuid: str, generation: int) -> GuestInfo:
     """See ComputeAPI.pause."""
     with guests.work_on(uuid, generation):
@@ -73,8 +92,12 @@ def unpause(guests: Guests, uuid: str, generation: int) -> GuestInfo:
         record = guests.record(uuid, generation)
         if record.mirroring and record.mirroring.paused:
             raise DriverError(f"{guests.host}: guest {uuid} is paused for a volume swap: wait until the swap ends")
+        found = guests.driver.find(uuid)
         guests.driver.unpause(uuid)
         record.arrived_paused = False
+        if found and found.disk_error:  # The guest repeats its write, and is paused again if that fails.
+            gevent.sleep(disk_errors.TRY_S)
+        refuse_disk_pause(guests, uuid)
         return guests.info(uuid)
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import errno
 import fcntl
+import json
 import logging
 import os
 from collections.abc import Callable
@@ -23,13 +24,14 @@ from nova0.host.virt.lxc import counters, disk_server
 from nova0.host.virt.lxc.setup import Setup
 from nova0.host.virt.supervised.driver import COPYING, Definition, Guest, SupervisedDriver
 from nova0.objects.errors import DriverError
+from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
 
 LOG = logging.getLogger(__name__)
 DIRECTORY = Path(disk_server.WAITING)
 POLL_INTERVAL_S = 0.5
 MIN_FREE_BYTES = 64 << 20  # With less free space, a container that found none would be paused again at once.
-_FULL_HOST = "there is no space for its root disk"
+FULL_HOST = "there is no space for its root disk"
 
 
 class DiskFaults:
@@ -42,7 +44,7 @@ class DiskFaults:
     def adopt(self, guest: Guest) -> None:
         """Continue a pause that an earlier agent has begun."""
         if _pause_marker(guest).exists():
-            self._pause(guest, _cause(guest) or _FULL_HOST)
+            self._pause(guest, _cause(guest) or FULL_HOST)
 
     def close(self) -> None:
         gevent.killall(list(self._watchers.values()))
@@ -100,7 +102,7 @@ class DiskFaults:
 
     def troubles(self) -> list[Trouble]:
         paused = [
-            Trouble(what=f"container {uuid} is paused because {cause}", remedy=_remedy(cause), server=uuid)
+            Trouble(what=_issue(self._driver.directory, uuid, cause), remedy=_remedy(cause), server=uuid)
             for uuid, cause in self._causes.items()
         ]
         return paused + [
@@ -122,7 +124,7 @@ class DiskFaults:
         self._watchers[guest.uuid] = gevent.spawn(self._resume_later, guest)
 
     def _resume_later(self, guest: Guest) -> None:
-        while cause := _cause(guest) or (_FULL_HOST if self._is_still_full(guest) else ""):
+        while cause := _cause(guest) or (FULL_HOST if self._is_still_full(guest) else ""):
             self._causes[guest.uuid] = cause
             set_frozen(guest, True)  # The container may have started again, in a new cgroup.
             gevent.sleep(POLL_INTERVAL_S)
@@ -136,17 +138,26 @@ class DiskFaults:
 
     def _is_still_full(self, guest: Guest) -> bool:
         space = os.statvfs(self._driver.directory)  # The disk server can use the blocks that are reserved for root.
-        return self._causes[guest.uuid] == _FULL_HOST and space.f_bfree * space.f_frsize < MIN_FREE_BYTES
+        return self._causes[guest.uuid] == FULL_HOST and space.f_bfree * space.f_frsize < MIN_FREE_BYTES
 
 
 def findings(directory: Path) -> list[Finding]:
     """Name the paused containers of a driver's directory. This works while the controller cannot record their state."""
     guests = (Guest(path.stem, directory / path.stem, Definition("", 0, 0)) for path in DIRECTORY.glob("*.paused"))
     return [
-        Finding("container disks", WARNING, f"container {guest.uuid} is paused because {cause}", _remedy(cause))
+        Finding("container disks", WARNING, _issue(directory, guest.uuid, cause), _remedy(cause))
         for guest in guests
         if guest.directory.exists() and (cause := _cause(guest))
     ]
+
+
+def _issue(directory: Path, uuid: str, cause: str) -> str:
+    """Describe a pause. The server's name is in the host's record, beside the driver's directory."""
+    label = uuid
+    with suppress(OSError, ValueError, LookupError, TypeError):
+        record = json.loads((directory.parent / "instances-records" / f"{uuid}.json").read_bytes())
+        label = f"{one_line(record['instance']['name'])[:64]} ({uuid})"
+    return f"container {label} is paused because {cause}"
 
 
 def _pause_marker(guest: Guest) -> Path:
@@ -162,7 +173,7 @@ def _cause(guest: Guest) -> str:
             except BlockingIOError:
                 _, disk, error = path.name.split(".")
                 if disk == disk_server.ROOT:
-                    return _FULL_HOST
+                    return FULL_HOST
                 volume, is_full = Setup.of(guest).volumes.get(disk), getattr(errno, error) in disk_server.NO_SPACE
                 fault = "ran out of space" if is_full else "failed or is unreachable"
                 return f"its volume on {volume.path if volume else disk} {fault}"
@@ -171,7 +182,7 @@ def _cause(guest: Guest) -> str:
 
 def _remedy(cause: str) -> str:
     action = (
-        "free space on this host" if cause == _FULL_HOST else "check the volume's host and the free space of its pool"
+        "free space on this host" if cause == FULL_HOST else "check the volume's host and the free space of its pool"
     )
     return f"{action}, and the container resumes automatically"
 

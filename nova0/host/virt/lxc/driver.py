@@ -177,8 +177,9 @@ class LxcDriver(ContainerControl):
     def find(self, uuid: str) -> Found | None:
         """Show a container as paused while its disks wait. The driver resumes it, so `disk_error` is not set."""
         found, reason = super().find(uuid), self.disk_faults.reason(uuid)
-        if found and reason and found.power_state == PowerState.RUNNING:
-            return dataclasses.replace(found, power_state=PowerState.PAUSED, reason=reason)
+        if found and reason and found.power_state != PowerState.SHUTDOWN:
+            no_space = disk_faults.FULL_HOST in reason
+            return dataclasses.replace(found, power_state=PowerState.PAUSED, reason=reason, no_space=no_space)
         return found
 
     def host_state(self) -> HostState:

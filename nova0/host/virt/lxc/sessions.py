@@ -55,7 +55,9 @@ class ContainerConsoles(GuestConsoles):
         guest, host = self._driver.guest(uuid), self._driver.host
         if kind is ConsoleKind.VNC or (kind is ConsoleKind.SERIAL and not Setup.of(guest).is_application):
             return self._serial.open(uuid, kind)
-        if not guest.monitor or guest.is_paused or self._driver.disk_faults.reason(guest.uuid):
+        if reason := self._driver.disk_faults.reason(uuid):
+            raise NotRunning(f"{host}: server {uuid} is {reason}")
+        if not guest.monitor or guest.is_paused:
             raise NotRunning(f"{host}: server {uuid} is not running: start it first")
         near, far = socket.socketpair()
         owner = self._driver.running_id_of(guest) + Setup.of(guest).uid
