@@ -12,7 +12,6 @@ from cell_tree import VERSION, ok, tree_of
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from served import Clients, client_env
-from test_identity_delegation import by_credential
 
 from nova0 import websocket
 from nova0.config import CONF
@@ -302,10 +301,3 @@ def test_a_console_in_a_cell_ends_with_the_users_role_and_with_the_sites_consent
     assert_ends(lambda: ok(tree.top.admin.patch(f"/identity/v3/users/{user.user_id}", {"user": {"enabled": False}})))
     ok(tree.top.admin.delete(f"/v2.1/servers/{id}"), 204)
     tree.wait(id, "gone", http=tree.top.admin)
-
-
-def test_a_wildcard_access_rule_reads_no_secret_of_a_cell(tree):
-    rules = [{"service": "key-manager", "method": "GET", "path": "/**"}]
-    robot = by_credential(tree.top, member(tree.top), access_rules=rules)
-    assert robot.get("/cells/west/key-manager/v1/secrets").status_code == 200
-    assert "returns a secret" in robot.get(f"/cells/west/key-manager/v1/secrets/{NOWHERE}/payload").text

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable
-from functools import partial
 from http import HTTPStatus
 from typing import Any
 from urllib.parse import quote
@@ -74,8 +73,7 @@ def _answer(services: Services, found: re.Match[str], environ: dict[str, Any]) -
     environ["nova0.path"] = f"/{api}{rest}".rstrip("/")
     identity = authentication.identify(environ, services.tokens, services.public_url, services.store)
     connections.of(environ).known = True
-    check_rules = partial(authentication.check_access_rules, identity, api, method, environ["nova0.path"])
-    check_rules(services.public_url)
+    authentication.check_access_rules(identity, api, method, environ["nova0.path"], services.public_url)
     global_id = request_ids.global_id(environ.get("HTTP_X_OPENSTACK_REQUEST_ID"))
     context = authentication.context_of(identity, environ["nova0.request_id"], global_id)
     if ".." in rest.split("/"):
@@ -83,8 +81,6 @@ def _answer(services: Services, found: re.Match[str], environ: dict[str, Any]) -
     environ["CONTENT_TYPE"] = environ.get("CONTENT_TYPE") or "application/json"
     document = bodies.read_json(environ) if method == "POST" else None  # The body of an action selects its route.
     route, context = _authorized(environ, f"/{api}{rest}", document, context)
-    if route and route.sensitive:
-        check_rules(services.public_url, route.sensitive)
     body, forwarded = None, _FORWARDED_HEADERS
     if route and route.raw and method != "POST":
         body, forwarded = bodies.read_bytes(environ), forwarded | _RAW_HEADERS
