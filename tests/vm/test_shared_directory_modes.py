@@ -6,11 +6,15 @@ import stat
 import subprocess
 import sys
 from pathlib import Path
+from uuid import uuid4
 
 import pytest
 
+from nova0.config import CONF
 from nova0.host.shares import confinement, guard
-from nova0.host.virt.lxc import directory_mounts
+from nova0.host.virt.lxc import directories, directory_mounts
+from nova0.host.virt.lxc.setup import Setup
+from nova0.objects.share import Share
 from nova0.system import programs
 from tests.waiting import wait_until
 
@@ -85,6 +89,17 @@ def test_a_host_with_a_supervisor_of_its_own_serves_shares_through_bindfs(shared
     check = [*programs.python_module(directory_mounts.__name__), "check", "10", shared]
     for outer, reason in (([], ""), (programs.python_module(guard.__name__), directory_mounts.UNGUARDED)):
         assert [one["reason"] for one in json.loads(subprocess.check_output([*outer, *check]))] == [reason]
+
+
+@pytest.mark.parametrize("is_mapped", [True, False])
+def test_a_host_can_serve_all_directories_through_bindfs_without_the_guard(shared, is_mapped):
+    share = Share(id=str(uuid4()), name="data", host="lab", kind="directory", source=str(shared), path="/data")
+    CONF.set_override("map_shared_directories", is_mapped)
+    try:
+        directories.choose(setup := Setup(shares=[share]), {}, ())
+    finally:
+        CONF.clear_override("map_shared_directories")
+    assert (bool(directories.guard_command(setup)), not setup.bindfs) == (is_mapped, is_mapped)
 
 
 def test_a_search_that_takes_too_long_is_no_proof(shared):

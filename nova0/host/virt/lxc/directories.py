@@ -25,12 +25,19 @@ from nova0.system.packages import install_hint
 declare(
     [
         cfg.BoolOpt(
+            "map_shared_directories",
+            default=True,
+            help="Give containers their shared directories through ID-mapped mounts, under a guard that hides io_uring "
+            "and openat2 from them. Otherwise, bindfs serves all directories, and shares no locks with the host. Stop "
+            "the containers that have shares before you change this.",
+        ),
+        cfg.BoolOpt(
             "scan_shared_directories",
             default=True,
             help="Search a writable shared directory for setuid files, setgid files, capabilities and device nodes "
             "before a container gets it. A directory that has any, or takes more than 20 seconds to search, is served "
             "by bindfs, which shares no locks with the host. Disable this only if no share has such files.",
-        )
+        ),
     ]
 )
 SCAN_TIMEOUT_S = 20.0
@@ -41,7 +48,7 @@ _EXPLANATIONS = {
     "bits on the host, stop the share's containers, and start them again",
     UNCHECKED: "the host could not search all of {path} for setuid files in time. An administrator can disable "
     "scan_shared_directories",
-    UNGUARDED: "the host is itself a container whose manager intercepts system calls",
+    UNGUARDED: "map_shared_directories is disabled, or the host is a container whose manager intercepts system calls",
     OVERLAPS: "another container writes to the same files through bindfs. `nova0 show` gives its reason",
 }
 
@@ -65,7 +72,8 @@ def choose(setup: Setup, running: dict[str, Setup], stopped: Iterable[Setup], *,
     for share in shares:  # The list grows by the stopped writers that overlap with it.
         shares += [one for one in waiting if one not in shares and _meets(one, [share.source])]
     searched = [one.path for parts in mapped.values() for one in parts]
-    found = _inspect(shares, own, searched if scans and CONF.scan_shared_directories else ["/"])
+    scans = scans and CONF.scan_shared_directories and CONF.map_shared_directories
+    found = _inspect(shares, own, searched if scans else ["/"])
     parts = [one for theirs in found for one in theirs]
     served += [one for one in parts if one.reason and one.is_writable]
     for other in served:  # This list grows too.
@@ -105,7 +113,9 @@ def _inspect(shares: list[Share], own: list[Share], searched: list[str]) -> list
             if share in own:
                 raise DriverError(f"share {share.name} cannot be opened: {error}") from None
             parts = []
-        found.append([msgspec.structs.replace(one, is_writable=not share.read_only) for one in parts])
+        for one in parts:
+            one.is_writable, one.reason = not share.read_only, one.reason if CONF.map_shared_directories else UNGUARDED
+        found.append(parts)
     return found
 
 
