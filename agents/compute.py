@@ -30,6 +30,7 @@ from nova0.host.operations import (
     prepare,
     running,
     snapshots,
+    space,
     start,
     volumes,
 )
@@ -50,8 +51,9 @@ from nova0.objects.network.topology import NetworkPiece, NetworkView, Port, whol
 from nova0.objects.nodes import Enrolment, NodeInfo
 from nova0.objects.recovery import ServerCopy
 from nova0.objects.share import Share
+from nova0.objects.space import Transfer
 from nova0.objects.states import ConsoleKind, MigrationWish, SourceState, TargetOrder, TargetState
-from nova0.objects.volume import Mirror
+from nova0.objects.volume import Mirror, Volume
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.system.threads import offload
 
@@ -249,6 +251,20 @@ class ComputeAgent(ComputeAPI):
 
     def receive_snapshot(self, instance: Instance, device: str, name: str, offer: FileOffer) -> None:
         snapshots.receive(self._guests, self._files, instance, device, name, offer)
+
+    # disk space
+
+    def check_restore_space(self, uuid: str, disks: dict[str, str], reverts: list[tuple[Volume, str]]) -> None:
+        space.check_restore(self._guests, self.machine.volumes, uuid, disks, reverts)
+
+    def measure_disks(self, uuid: str, is_live: bool) -> list[Transfer]:
+        return space.measure_disks(self._guests, uuid, is_live)
+
+    def measure_volume(self, volume: Volume, is_mirrored: bool) -> Transfer:
+        return space.measure_volume(self._guests, self.machine.volumes, volume, is_mirrored)
+
+    def check_move_space(self, transfers: list[Transfer]) -> None:
+        space.check_move(self._guests, self.machine.volumes, transfers)
 
     # questions
 

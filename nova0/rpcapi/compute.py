@@ -30,8 +30,9 @@ from nova0.objects.network.topology import NetworkPiece, Port
 from nova0.objects.nodes import Enrolment, NodeInfo
 from nova0.objects.recovery import ServerCopies
 from nova0.objects.share import Share
+from nova0.objects.space import Transfer
 from nova0.objects.states import ConsoleKind, MigrationWish, SourceState, TargetOrder, TargetState
-from nova0.objects.volume import DeviceName, Mirror, Percent
+from nova0.objects.volume import DeviceName, Mirror, Percent, Volume
 
 
 class ComputeAPI(Surface):
@@ -439,6 +440,25 @@ class ComputeAPI(Surface):
     @call(timeout=LONG, allow=CONTROLLER)
     def receive_snapshot(self, instance: Instance, device: DeviceName, name: DiskId, offer: FileOffer) -> None:
         """Fetch an exported snapshot of a server that is moving here. Raises the same errors as `receive_disk`."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
+    def check_restore_space(
+        self, uuid: Uuid, disks: dict[DeviceName, DiskId], reverts: list[tuple[Volume, Uuid]]
+    ) -> None:
+        """Raise NoSpace unless this host can return these disks and volumes to the given snapshots."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
+    def measure_disks(self, uuid: Uuid, is_live: bool) -> list[Transfer]:  # type: ignore[empty-body]
+        """Return what a move of the server's snapshots and local disks sends, in that order. Raise NoSpace if this
+        host cannot store the temporary copies."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
+    def measure_volume(self, volume: Volume, is_mirrored: bool) -> Transfer:  # type: ignore[empty-body]
+        """Return what a move of the volume sends. Raise NoSpace if this host cannot store the temporary copy."""
+
+    @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
+    def check_move_space(self, transfers: list[Transfer]) -> None:
+        """Raise NoSpace unless this host can receive the transfers one after another."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def check_share(self, share: Share) -> Line:  # type: ignore[empty-body]

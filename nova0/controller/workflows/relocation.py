@@ -19,18 +19,23 @@ from nova0.controller.conductor.workflow import Progress, Result, Workflow
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import UNDER_WAY, OperationRow
 from nova0.controller.errors import ApiError
+from nova0.controller.hosts import space_checks
 from nova0.controller.scheduler.request import Request
 from nova0.controller.servers import driver_support
 from nova0.controller.servers.server_actions import begin as begin_server_action
 from nova0.controller.volume import work
 from nova0.controller.volume.migration import targets
+from nova0.controller.volume.orders import on_the_wire
 from nova0.controller.volume.service import volume_actions
 from nova0.controller.volume.tables import VolumeRow
-from nova0.objects.errors import NoValidHost
+from nova0.objects.errors import NoSpace, NoValidHost
+from nova0.objects.space import Transfer
 from nova0.objects.states import VmState
 
 BUSY_TIMEOUT_S = 3600.0  # The limit on waiting for a task that someone else started on a server.
 Action = Callable[..., object]
+T = TypeVar("T")
+Sizes = dict[str, list[Transfer]]  # The key is the ID of a server or a volume.
 
 
 class Plan(msgspec.Struct, kw_only=True):
@@ -87,9 +92,10 @@ class Relocation(Workflow[StateT]):
             if is_live:
                 raise Failed("the server must be stopped while its volumes move: use a cold migration (--cold)")
             plan.stops = True
+        sizes = self._measure(plan, server, volumes)
         if moves_server:
-            plan.host = self._destination(server, plan)
-        elif obstacle := self._volume_obstacle(plan, None):
+            plan.host = self._destination(server, plan, sizes)
+        elif obstacle := self._obstacle(plan, sizes, str(server.host), may_split=True):
             raise Failed(obstacle)
         return plan
 
@@ -99,7 +105,22 @@ class Relocation(Workflow[StateT]):
             lambda: driver_support.mirrors_volumes(server)
         )
 
-    def _destination(self, server: InstanceRow, plan: Plan) -> str | None:
+    def _measure(self, plan: Plan, server: InstanceRow, volumes: list[VolumeRow]) -> Sizes:
+        """Return what the move sends. Raise Failed if a source host has no space for its temporary copies."""
+        sizes, is_mirrored = Sizes(), server.vm_state in targets.RUNS and not plan.stops
+        try:
+            if plan.source:
+                with space_checks.asking(self.context.bus, plan.source) as agent:
+                    sizes[server.uuid] = agent.measure_disks(server.uuid, plan.is_live)
+            for one in volumes:
+                if one.host and one.host != plan.host:
+                    with space_checks.asking(self.context.bus, one.host) as agent:
+                        sizes[one.id] = [agent.measure_volume(on_the_wire(one), is_mirrored)]
+        except NoSpace as error:
+            raise Failed(error.message) from None
+        return sizes
+
+    def _destination(self, server: InstanceRow, plan: Plan, sizes: Sizes) -> str | None:
         """Return a host that accepts the server and its volumes, or None if the scheduler is free to choose."""
         avoided, obstacle = [str(server.host)], ""
         request, snapshots = self.context.store.read(
@@ -116,45 +137,60 @@ class Relocation(Workflow[StateT]):
             except NoValidHost as error:
                 if self.context.scheduler.still_gathering():  # The controller has just started.
                     gevent.sleep(0.5)
-                    return self._destination(server, plan)
-                if obstacle and not plan.is_strict and not (obstacle := self._volume_obstacle(plan, None)):
-                    return None
+                    return self._destination(server, plan, sizes)
+                for one in () if plan.is_strict else avoided[1:]:
+                    if not (obstacle := self._obstacle(plan, sizes, one, may_split=True)):
+                        return one
                 raise Failed(obstacle or error.message) from None
-            obstacles = {one: self._volume_obstacle(plan, one) for one in hosts}
+            obstacles = {one: self._obstacle(plan, sizes, one) for one in hosts}
             if fitting := [one for one in hosts if not obstacles[one]]:
                 return fitting[0] if obstacle or fitting != hosts else plan.host
             avoided, obstacle = avoided + hosts, obstacle or obstacles[hosts[0]]
 
-    def _volume_obstacle(self, plan: Plan, host: str | None) -> str:
-        """Return why the plan's volumes cannot all move to the host or, for None, anywhere. Return "" if they can."""
+    def _obstacle(self, plan: Plan, sizes: Sizes, host: str, *, may_split: bool = False) -> str:
+        """Return why the server and its volumes cannot all move to the host, or "" if they can.
 
-        def begin_all() -> None:
+        With `may_split`, a volume goes to any other pool if the host has no suitable one."""
+        arrivals = {host: list(sizes.get(plan.server.id, ()))}
+
+        def begin(row: VolumeRow, to: str | None) -> VolumeRow:
+            try:
+                return targets.begin(row, self.caller.context, self.context.liveness.is_alive, to=to)
+            except ApiError as error:
+                if to and may_split:
+                    return begin(row, None)
+                name, place = row.name or row.id, to or "another pool"
+                raise Failed(f"its volume {name} cannot move to {place}: {error.message}") from None
+
+        def begin_all() -> list[tuple[str, VolumeRow]]:
             if plan.stops:
                 InstanceRow.change({"uuid": plan.server.id}, vm_state=VmState.STOPPED)
-            for one in plan.volumes:
-                if (row := VolumeRow.one("id", one.id)) and row.host != host:
-                    try:
-                        targets.begin(row, self.caller.context, self.context.liveness.is_alive, to=host)
-                    except ApiError as error:
-                        raise Failed(
-                            f"its volume {one.name} cannot move to {host or 'another pool'}: {error.message}"
-                        ) from None
+            rows = (VolumeRow.one("id", one.id) for one in plan.volumes)
+            return [(row.id, begin(row, host)) for row in rows if row and row.host != host]
 
         try:
-            self._rehearse(begin_all)
-        except Failed as error:
+            for id, target in self._rehearse(begin_all):
+                for one in sizes.get(id, ()):
+                    transfer = msgspec.structs.replace(one, backend=str(target.backend))
+                    arrivals.setdefault(str(target.host), []).append(transfer)
+            for name, transfers in arrivals.items():
+                with space_checks.asking(self.context.bus, name) as agent:
+                    agent.check_move_space(transfers)
+        except (Failed, NoSpace) as error:
             return error.message
         return ""
 
-    def _rehearse(self, begin: Callable[[], object]) -> None:
+    def _rehearse(self, begin: Callable[[], T]) -> T:
         """Run the transaction that begins an operation, so that all its checks apply, and roll it back."""
+        results: list[T] = []
 
         def transaction() -> None:
-            begin()
+            results.append(begin())
             raise _Rehearsed
 
         with suppress(_Rehearsed):
             self.context.store.write(transaction)
+        return results[-1]
 
     def advance_plan(self, plan: Plan) -> bool:
         """Take the next step. When the move has ended, add its results, remove the plan, and return True."""

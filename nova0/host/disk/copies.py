@@ -111,10 +111,13 @@ class QemuImg(ExitStack):
             source["backing"] = self.node(Path(base), info.get("backing-filename-format", "raw"))
         return source
 
+    def measure(self, source: list[str], check: Callable[[], None] = lambda: None) -> int:
+        """Return the bytes of a copy of the disk that the arguments in `source` name."""
+        return int(json.loads(self.run(["measure", "--output=json", "-O", "qcow2", *source], check))["required"])
+
     def copy_to_file(self, source: list[str], disk_format: str, target: Path, check: Callable[[], None]) -> None:
         """Copy the disk that the arguments in `source` name into a file. Raise NotEnoughSpace at the reserve."""
-        measured = json.loads(self.run(["measure", "--output=json", "-O", "qcow2", *source], check))
-        file_server.require_space("a copy of the disk", target, measured["required"])
+        file_server.require_space("a copy of the disk", target, self.measure(source, check))
 
         def check_with_space() -> None:
             check()

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, ClassVar
 
 from nova0.drivers.findings import OK, Finding, Look, refusal
-from nova0.host.disk import ownership
+from nova0.host.disk import file_server, ownership
 from nova0.host.disk.ownership import Owner
 from nova0.host.virt import compat
 from nova0.host.virt.clones import GuestClones
@@ -33,6 +33,7 @@ from nova0.objects.host import HostState, Trouble
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import BlankDisk, GuestSpec, Instance
 from nova0.objects.network.topology import Port
+from nova0.system import free_space
 from nova0.objects.states import PowerState
 from nova0.system.packages import local_name
 from nova0.trace import spans
@@ -263,6 +264,10 @@ class Driver(ABC):
         """Write its root disk as it is at this moment into `target`, an empty file of `owner`. `check` is called now
         and then; what it raises ends the copy."""
         raise NotSupported(f"{self.host}: the {self.name} driver cannot copy a server's disk")
+
+    def copy_bytes(self, instance: Instance, disk: Path) -> int:
+        """Estimate the bytes that `export_disk` writes. The guest may be running."""
+        return file_server.call(free_space.allocated, disk)
 
     def prepare_image(self, image: ImageRef, file: Path) -> None:  # noqa: B027
         """Do the slow work for a downloaded image now, so that `define` is quick. A rebuilt guest is still running."""

@@ -38,6 +38,14 @@ class DiskSnapshots(ABC):
         """Return a disk of a stopped guest to a snapshot, and grow it to `size_gb`. All snapshots remain."""
 
     @abstractmethod
+    def restore_needs(self, name: str, disk: Path, size_gb: int) -> list[free_space.Need]:
+        """Return the space that `restore` takes. This method only reads, so the caller needs no lock."""
+
+    @abstractmethod
+    def copy_bytes(self, name: str) -> int:
+        """Estimate the bytes that `export` writes. This method only reads, so the caller needs no lock."""
+
+    @abstractmethod
     def delete(self, name: str) -> None:
         """Delete a snapshot if it exists."""
 
@@ -61,6 +69,12 @@ class CopiedSnapshots(DiskSnapshots):
 
     def names(self) -> set[str]:
         return {path.stem for path in self.directories[0].glob("*.snapshot")}
+
+    def restore_needs(self, name: str, disk: Path, size_gb: int) -> list[free_space.Need]:
+        return [(disk, self.copy_bytes(name))]
+
+    def copy_bytes(self, name: str) -> int:
+        return self.file(name).stat().st_size
 
     def delete(self, name: str) -> None:
         offload(self.file(name).unlink, missing_ok=True)

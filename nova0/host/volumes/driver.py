@@ -20,6 +20,7 @@ from nova0.objects.errors import ImageUnusable, NotSupported
 from nova0.objects.host import Trouble
 from nova0.objects.image import ImageRef
 from nova0.objects.volume import CopyFormat, Export, IscsiTarget, Pool, Source, Targets, Volume
+from nova0.system.free_space import Need
 
 GIB = 1024**3
 CAPTURE_SNAPSHOT = "00000000-0000-4000-8000-000000000000"
@@ -156,6 +157,22 @@ class VolumeDriver(ABC):
     @abstractmethod
     def revert(self, volume: Volume, snapshot_id: str, check: Check) -> None:
         """It has no exports. Raises VolumeNotFound for a snapshot that is not there."""
+
+    def directory(self) -> Path | None:
+        """Return the directory whose file system stores the volumes, if there is one."""
+        return None
+
+    def revert_needs(self, volume_id: str, snapshot_id: str) -> list[Need]:
+        """Return the space that `revert` takes on file systems. This may be called during other work."""
+        return []
+
+    def copy_bytes(self, volume_id: str, snapshot_id: str | None) -> int:
+        """Estimate the bytes that `copy_out` writes, or return 0 if unknown. This may be called during other work."""
+        return 0
+
+    def stored_bytes(self, volume_id: str) -> int:
+        """Return the bytes of a volume together with its snapshots, or 0 if unknown."""
+        return 0
 
     @abstractmethod
     def reimage(self, volume: Volume, image: Image, check: Check) -> None:

@@ -23,6 +23,7 @@ from nova0.objects.errors import CaptureInterrupted, ImageUnusable, NoSpace, Sta
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
 from nova0.objects.image import ImageRef
+from nova0.objects.space import Transfer
 from nova0.objects.volume import CopyFormat, Export, Pool, Source, Targets, Volume, VolumeKey
 from nova0.system import atomic_file, free_space
 from nova0.system.crashpoints import crash_point
@@ -102,6 +103,27 @@ class Volumes:
         """Return a volume's exports. Raise VolumeError if its pool is unavailable."""
         with self._errors(volume):
             return self._driver(volume).exports(volume.id)
+
+    def directory(self, backend: str) -> Path | None:
+        """Return the directory of a file pool."""
+        return self.drivers[backend].directory() if backend in self.drivers else None
+
+    def revert_needs(self, volume: Volume, snapshot_id: str) -> list[free_space.Need]:
+        with self._errors(volume):
+            return self._driver(volume).revert_needs(volume.id, snapshot_id)
+
+    def measure(self, volume: Volume, is_mirrored: bool) -> Transfer:
+        """Estimate a migration, which copies each snapshot and then, unless a guest mirrors it, the volume."""
+        with self._errors(volume):
+            driver = self._driver(volume)
+            size = driver.copy_bytes(volume.id, None)
+            snapshots = [driver.copy_bytes(volume.id, one) for one in self.snapshots(volume)] if size else []
+            copies = snapshots if is_mirrored else [*snapshots, size]
+            return Transfer(
+                stored=max(size, *snapshots, driver.stored_bytes(volume.id)) if snapshots else size,
+                received=max(copies, default=0),
+                scratch=max(copies) if len(copies) > 1 else 0,  # `update` first collects the changed data.
+            )
 
     def driver_of_lun(self, volume: Volume) -> VolumeDriver:
         """Return the driver of a volume that is an existing LUN, or raise VolumeError."""

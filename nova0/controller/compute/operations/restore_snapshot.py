@@ -21,7 +21,10 @@ from nova0.controller.conductor.operation import (
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import Conflict
+from nova0.controller.hosts import space_checks
 from nova0.controller.volume import attachments
+from nova0.controller.volume.orders import on_the_wire
+from nova0.objects.errors import NoSpace
 from nova0.objects.states import TaskState, VmState
 
 RESTORE = Task(name="restoreSnapshot", allowed=RESTORABLE, state=TaskState.REBUILDING)
@@ -58,15 +61,22 @@ class RestoreSnapshot(InPlaceRestore[RestoreSnapshotState]):
         return self.context.store.read(lambda: server_snapshots.get(self.uuid, self.state.snapshot_id))
 
     def check(self) -> Done:
-        """Verify that all data is reachable before the guest is stopped."""
+        """Verify that all data is reachable, and that each host has the space, before the guest is stopped."""
         row, host = self.placed()
-        if set(self.snapshot().contents.disks.values()) - set(
-            self.compute(host).snapshot_names(self.uuid, row.generation)
-        ):
+        disks = self.snapshot().contents.disks
+        if set(disks.values()) - set(self.compute(host).snapshot_names(self.uuid, row.generation)):
             raise Failed("the server's host no longer has the data of this snapshot; the server is unchanged")
-        for volume, _ in self.context.store.read(lambda: revertible(self.uuid, self.state.volumes)):
+        volumes = self.context.store.read(lambda: revertible(self.uuid, self.state.volumes))
+        for volume, _ in volumes:
             if self.context.liveness.is_down(volume.host or ""):
                 raise Failed(f"the host of volume {volume.id} is unreachable; the server is unchanged")
+        for name in sorted({host, *(volume.host or host for volume, _ in volumes)}):
+            reverts = [(on_the_wire(volume), part.id) for volume, part in volumes if volume.host == name]
+            try:
+                with space_checks.asking(self.context.bus, name) as agent:
+                    agent.check_restore_space(self.uuid, disks if name == host else {}, reverts)
+            except NoSpace as error:
+                raise Failed(f"{error.message}; the server is unchanged") from None
         return Done()
 
     def shutdown_timeout_s(self) -> float:

@@ -36,9 +36,9 @@ def begin(
     to: str | None = None,
     type_id: str | None = None,
     status: str | None = None,
-) -> None:
+) -> VolumeRow:
     """`to`: HOST[@POOL[#POOL]]; None: where the scheduler says, in its zone or those of its type. `type_id`: that which
-    it has afterwards. `status`: that which it shows meanwhile. Raises BadRequest."""
+    it has afterwards. `status`: that which it shows meanwhile. Returns the target. Raises BadRequest."""
     work.refuse_if_lun(row, "migration", "Every host can reach it.")
     work.require(row, "migrate", "available", "in-use")
     work.refuse_while_copied(row)
@@ -71,6 +71,7 @@ def begin(
     )
     work.change(row, migration_status="migrating", status=status or row.status)
     work.begin(holds.KIND, row, context, target=target.id, mirrored_by=mirrored_by, retype=type_id is not None)
+    return target
 
 
 def _conditions(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 from abc import abstractmethod
 from collections.abc import Callable, Iterator
@@ -92,6 +93,10 @@ class DomainDriver(Driver):
                 file_server.call(Path.stat, disk)  # one that is gone is not made
                 self._owner.file(disk)
                 copies.flatten(disk, target, self._owner, check)
+
+    def copy_bytes(self, instance: Instance, disk: Path) -> int:
+        with copies.QemuImg(self._owner) as qemu_img:
+            return qemu_img.measure(["-U", f"json:{json.dumps(qemu_img.chain(disk))}"])
 
     def remove(self, uuid: str) -> None:
         def work(conn: Any) -> str | None:

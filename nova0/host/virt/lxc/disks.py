@@ -124,10 +124,15 @@ def root_mount_command(disk: Path, owner: int, mode: str) -> str:
     )
 
 
+def archive_bytes(disk: Path) -> int:
+    """Estimate the size of the archive that `pack` writes."""
+    sources = [disk] if disk.suffix == IMAGE_SUFFIX else filter(None, (disk, image_of(disk)))
+    return sum(map(free_space.allocated, sources))
+
+
 def pack(disk: Path, target: Path, owner: int) -> None:
     """Write the files of a disk or of a shared image as a tar archive."""
-    sources = [disk] if disk.suffix == IMAGE_SUFFIX else filter(None, (disk, image_of(disk)))
-    free_space.require(f"an archive of {_FILES}", (target, sum(map(free_space.allocated, sources))))
+    free_space.require(f"an archive of {_FILES}", (target, archive_bytes(disk)))
     if disk.suffix == IMAGE_SUFFIX:
         _confined(_mount(disk, "ro"), overlay.IMAGE_OWNER, os.devnull, target, "--create", "root")
     else:

@@ -315,6 +315,9 @@ class LxcDriver(ContainerControl):
             LOG.warning("guest %s is paused while it is archived, because the host has no space for a copy", guest.uuid)
         super().export_disk(instance, disk, target, check)
 
+    def copy_bytes(self, instance: Instance, disk: Path) -> int:
+        return files.archive_bytes(self.guest(instance.uuid).disk(disk.name))
+
     def capture_disks(
         self,
         instance: Instance,

@@ -12,7 +12,7 @@ from nova0.host.virt.lxc.disk_copies import DiskCopies
 from nova0.host.virt.snapshots import CopiedSnapshots
 from nova0.host.virt.supervised.driver import GIB
 from nova0.objects.instance import Instance
-from nova0.system import atomic_file
+from nova0.system import atomic_file, free_space
 from nova0.system.threads import offload
 
 
@@ -43,11 +43,24 @@ class ContainerSnapshots(CopiedSnapshots):
         with self._driver.step(f"restoring a snapshot of guest {guest.uuid}"):
             if not copy.exists():
                 files.unpack(self.file(name), disk, size_gb, owner)
-            elif copy.stat().st_size >= size_gb * GIB and not (config.nests(self.instance) and files.image_of(copy)):
+            elif self._can_clone(copy, size_gb):
                 files.clone(copy, disk)
             else:
                 files.repack(copy, disk, size_gb, owner)
             files.release_images(self._directory)
+
+    def _can_clone(self, copy: Path, size_gb: int) -> bool:
+        return copy.stat().st_size >= size_gb * GIB and not (config.nests(self.instance) and files.image_of(copy))
+
+    def restore_needs(self, name: str, disk: Path, size_gb: int) -> list[free_space.Need]:
+        if not (copy := self._copy(name)).exists():
+            return [(copy, self.copy_bytes(name))]
+        if self._can_clone(copy, size_gb):
+            return [free_space.need_of_clone(copy)]
+        return [(copy, 2 * self.copy_bytes(name))]  # The files are packed, and unpacked beside the archive.
+
+    def copy_bytes(self, name: str) -> int:
+        return files.archive_bytes(copy) if (copy := self._copy(name)).exists() else super().copy_bytes(name)
 
     def delete(self, name: str) -> None:
         super().delete(name)

@@ -147,6 +147,24 @@ class FileVolumeDriver(ServedDriver):
                 with self._new_disk(volume) as new:
                     self._convert(holder, snapshot_id, "qcow2", new, check)
 
+    def directory(self) -> Path:
+        return self.folder
+
+    def revert_needs(self, volume_id: str, snapshot_id: str) -> list[free_space.Need]:
+        if self._holder(volume_id, snapshot_id).samefile(self._disk(volume_id)):
+            return []
+        return [(self.folder, self.copy_bytes(volume_id, snapshot_id))]
+
+    def copy_bytes(self, volume_id: str, snapshot_id: str | None) -> int:
+        file = self._holder(volume_id, snapshot_id) if snapshot_id else self._disk(volume_id)
+        with self._qemu_img() as qemu_img:
+            snapshot = ["-l", f"snapshot.name={snapshot_id}"] if snapshot_id else []
+            return qemu_img.measure(["-U", *snapshot, _named(qemu_img, file)])
+
+    def stored_bytes(self, volume_id: str) -> int:
+        files = [self._disk(volume_id), *(self.folder / volume_id).glob("*.snapshot")]
+        return sum({one.st_ino: one.st_blocks * 512 for one in (file.stat() for file in files)}.values())
+
     def reimage(self, volume: Volume, image: Image, check: Check) -> None:
         with self._offline(volume.id), self._new_disk(volume) as new:
             self._from_image(image, volume, new, check)

@@ -22,7 +22,7 @@ from nova0.host.virt.libvirt.library import execute_qmp
 from nova0.host.virt.snapshots import DiskSnapshots
 from nova0.objects.errors import DriverError
 from nova0.objects.instance import Instance
-from nova0.system import atomic_file
+from nova0.system import atomic_file, free_space
 
 
 class InternalSnapshots(DiskSnapshots):
@@ -63,6 +63,13 @@ class InternalSnapshots(DiskSnapshots):
             self.preserve(disk)
             file_server.slow_call(atomic_file.move, file, disk)
 
+    def restore_needs(self, name: str, disk: Path, size_gb: int) -> list[free_space.Need]:
+        return [] if self._file_with(name).parent == disk.parent else [(disk, self.copy_bytes(name))]
+
+    def copy_bytes(self, name: str) -> int:
+        with QemuImg(self._owner) as qemu_img:
+            return qemu_img.measure(_source(qemu_img, self._file_with(name), name))
+
     def delete(self, name: str) -> None:
         for file in self._files():
             if name not in (names := _names_in(file)):
@@ -78,8 +85,7 @@ class InternalSnapshots(DiskSnapshots):
         """Copy a snapshot. A running guest changes neither its clusters nor its tables."""
         self._owner.file(file := self._file_with(name))
         with QemuImg(self._owner) as qemu_img:
-            source = ["-U", "-l", f"snapshot.name={name}", f"json:{json.dumps(qemu_img.chain(file))}"]
-            qemu_img.copy_to_file(source, "qcow2", target, check)
+            qemu_img.copy_to_file(_source(qemu_img, file, name), "qcow2", target, check)
 
     def receive(self, name: str, copy: Path, directory: Path) -> None:
         if name not in _names_in(copy):
@@ -120,6 +126,10 @@ class InternalSnapshots(DiskSnapshots):
 
     def _execute(self, command: str, **arguments: Any) -> Any:
         return self._on_domain(lambda domain: execute_qmp(domain, command, arguments))
+
+
+def _source(qemu_img: QemuImg, file: Path, name: str) -> list[str]:
+    return ["-U", "-l", f"snapshot.name={name}", f"json:{json.dumps(qemu_img.chain(file))}"]
 
 
 def _disks_in(directory: Path) -> list[Path]:
