@@ -1,4 +1,4 @@
-"""A real container keeps running if a host lacks the space for its restore or its move, and the named figure suffices."""
+"""A real container keeps running if a host lacks the space for its restore or move, and the named figure suffices."""
 
 import re
 

@@ -11,7 +11,6 @@ from nova0.host.guests.guests import Guests
 from nova0.host.guests.records import checked_uuid
 from nova0.host.operations.disks import file_errors
 from nova0.host.volumes.volumes import COPIES, Volumes
-
 from nova0.objects.errors import NoSpace
 from nova0.objects.instance import storage_of
 from nova0.objects.space import Transfer

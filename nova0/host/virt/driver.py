@@ -33,8 +33,8 @@ from nova0.objects.host import HostState, Trouble
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import BlankDisk, GuestSpec, Instance
 from nova0.objects.network.topology import Port
-from nova0.system import free_space
 from nova0.objects.states import PowerState
+from nova0.system import free_space
 from nova0.system.packages import local_name
 from nova0.trace import spans
 

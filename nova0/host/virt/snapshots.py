@@ -39,11 +39,11 @@ class DiskSnapshots(ABC):
 
     @abstractmethod
     def restore_needs(self, name: str, disk: Path, size_gb: int) -> list[free_space.Need]:
-        """Return the space that `restore` takes. This method only reads, so the caller needs no lock."""
+        """Return the space that `restore` takes. The caller needs no lock."""
 
     @abstractmethod
     def copy_bytes(self, name: str) -> int:
-        """Estimate the bytes that `export` writes. This method only reads, so the caller needs no lock."""
+        """Estimate the bytes that `export` writes. The caller needs no lock."""
 
     @abstractmethod
     def delete(self, name: str) -> None:

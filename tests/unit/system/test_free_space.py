@@ -2,6 +2,7 @@
 
 import os
 import subprocess
+from types import SimpleNamespace
 
 import pytest
 
@@ -10,6 +11,8 @@ from nova0.cli.backups.manifest import Blob
 from nova0.cli.failure import Failure
 from nova0.host.disk.copies import QemuImg
 from nova0.host.disk.ownership import Owner
+from nova0.host.virt.libvirt.domain.snapshots import InternalSnapshots
+from nova0.host.virt.libvirt.domain_driver import DomainDriver
 from nova0.host.virt.lxc import disks
 from nova0.objects.backup import Extent
 from nova0.processes.node_options import host_name
@@ -71,6 +74,19 @@ def test_a_copy_on_a_host_is_refused_before_it_begins(mount):
     with pytest.raises(NotEnoughSpace, match="it needs 19 MiB"), QemuImg(Owner(0, 0)) as qemu_img:
         qemu_img.copy_to_file(["-f", "raw", qemu_img.name(disk)], "qcow2", target, lambda: None)
     assert target.stat().st_size == 0
+
+
+def test_the_disk_of_a_virtual_machine_is_measured_with_its_image(tmp_path):
+    (image := tmp_path / "image").write_bytes(os.urandom(8 * MIB))
+    disk, driver = tmp_path / "disk.qcow2", SimpleNamespace(_owner=Owner(0, 0))
+    subprocess.run(["qemu-img", "create", "-q", "-f", "qcow2", "-F", "raw", "-b", image, disk, "1G"], check=True)
+    subprocess.run(["qemu-img", "snapshot", "-c", "one", disk], check=True)
+    subprocess.run(["qemu-io", "-c", "write 6M 4M", disk], check=True)
+    snapshots = InternalSnapshots(SimpleNamespace(disk="", local_disks=lambda id: {}), [tmp_path], driver._owner, None)
+    assert (DomainDriver.copy_bytes(driver, None, disk) // MIB, snapshots.copy_bytes("one") // MIB) == (10, 8)
+    assert snapshots.restore_needs("one", disk, 1) == []
+    other = tmp_path / "shared/disk"
+    assert snapshots.restore_needs("one", other, 1) == [(other, snapshots.copy_bytes("one"))]
 
 
 def test_a_compressed_archive_stops_at_the_reserve(mount, tmp_path, monkeypatch):

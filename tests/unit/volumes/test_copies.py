@@ -8,8 +8,9 @@ import pytest
 from msgspec.structs import replace
 
 from nova0.mesh.streams.files import Files
-from nova0.objects.errors import ImageUnusable, Stale, VolumeError
+from nova0.objects.errors import ImageUnusable, NoSpace, Stale, VolumeError
 from nova0.objects.volume import Volume
+from nova0.system import free_space
 from tests.unit.volumes.storage_lab import an_export, does, new_id
 
 MIB = 1024**2
@@ -44,6 +45,29 @@ def test_a_volume_is_made_again_with_its_snapshot_and_takes_no_more_room(lab):
     with lab.attached(target) as socket:
         does(socket, "read -P 1 0 16M", "read -P 0 1500M 1M")
     assert not list((lab.directory / "store/volume-copies").iterdir())
+
+
+def test_a_move_and_a_revert_are_measured_while_the_volume_is_in_use(lab, monkeypatch):
+    volume, snapshot, compute = lab.create(), new_id(), lab.compute("store")
+
+    def measured(is_mirrored):
+        transfer = compute.measure_volume(volume, is_mirrored)
+        return transfer.stored // MIB, transfer.received // MIB, transfer.scratch // MIB
+
+    with lab.attached(volume) as socket:
+        does(socket, "write -P 1 0 16M", "flush")
+        assert (measured(False), measured(True)) == ((16, 16, 0), (16, 0, 0))
+        lab.api.snapshot(lab.next(volume), snapshot)
+        does(socket, "write -P 2 12M 8M", "flush")
+        assert (measured(False), measured(True)) == ((24, 20, 20), (24, 16, 0))
+    other = lab.create()
+    with monkeypatch.context() as patch:
+        patch.setattr(free_space, "reserve_of", lambda total: total)
+        compute.check_restore_space(new_id(), {}, [(volume, snapshot)])
+    send(lab, other, volume)  # The snapshot is now in another file, from which a revert copies it.
+    monkeypatch.setattr(free_space, "reserve_of", lambda total: total)
+    with pytest.raises(NoSpace, match="the restore: it needs 16 MiB"):
+        compute.check_restore_space(new_id(), {}, [(volume, snapshot)])
 
 
 def test_it_takes_none_that_names_a_file_or_is_too_large_and_none_while_in_use(lab):

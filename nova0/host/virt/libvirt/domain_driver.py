@@ -95,6 +95,8 @@ class DomainDriver(Driver):
                 copies.flatten(disk, target, self._owner, check)
 
     def copy_bytes(self, instance: Instance, disk: Path) -> int:
+        file_server.call(Path.stat, disk)  # A missing disk must not be created.
+        self._owner.file(disk)
         with copies.QemuImg(self._owner) as qemu_img:
             return qemu_img.measure(["-U", f"json:{json.dumps(qemu_img.chain(disk))}"])
 

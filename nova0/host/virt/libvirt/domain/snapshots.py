@@ -67,8 +67,9 @@ class InternalSnapshots(DiskSnapshots):
         return [] if self._file_with(name).parent == disk.parent else [(disk, self.copy_bytes(name))]
 
     def copy_bytes(self, name: str) -> int:
+        self._owner.file(file := self._file_with(name))
         with QemuImg(self._owner) as qemu_img:
-            return qemu_img.measure(_source(qemu_img, self._file_with(name), name))
+            return qemu_img.measure(_source(qemu_img, file, name))
 
     def delete(self, name: str) -> None:
         for file in self._files():
