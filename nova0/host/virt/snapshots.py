@@ -37,13 +37,13 @@ class DiskSnapshots(ABC):
     def restore(self, name: str, disk: Path, size_gb: int) -> None:
         """Return a disk of a stopped guest to a snapshot, and grow it to `size_gb`. All snapshots remain."""
 
-    @abstractmethod
     def restore_needs(self, name: str, disk: Path, size_gb: int) -> list[free_space.Need]:
         """Return the space that `restore` takes. The caller needs no lock."""
+        return []
 
-    @abstractmethod
     def copy_bytes(self, name: str) -> int:
-        """Estimate the bytes that `export` writes. The caller needs no lock."""
+        """Estimate the bytes that `export` writes, or return 0 if unknown. The caller needs no lock."""
+        return 0
 
     @abstractmethod
     def delete(self, name: str) -> None:
