@@ -20,6 +20,7 @@ from tests import oci
 from tests.vm.hosts import run
 from tests.vm.share_lab import TOOLS, ShareLab
 from tests.vm.share_user import CAPABILITY, LOADER, PYTHON
+from tests.vm.test_three_hosts import NOVA0
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.root, oci.needs_tools]
@@ -212,7 +213,11 @@ def test_containers_share_locks_and_pages_on_a_file_system_without_id_mapping(la
         "0:0",
     ]
     assert lab.shell("box", "touch /root/new; chmod 4755 /m/nas/db/owned /m/lock; stat -c %u /bin /root/new") == "0\n0"
-    assert "42" in lab.nova0("lab1", "console", "app", said="echo $((6 * 7)) >/dev/stdout\r")
+    master, terminal = os.openpty()
+    with open(master, "rb", buffering=0), open(terminal, "r+b", buffering=0) as both:
+        script = "until [ -O $(tty) ]; do sleep 0.1; done"  # The container's user gets the terminal.
+        command = [*lab.enter(lab.first), NOVA0, "exec", "app", "--", "sh", "-c", script]
+        subprocess.run(command, stdin=both, stdout=both, env=lab.environment("lab1"), check=True, timeout=120)
     assert not privileged_files(mixed)
 
     lab.do("restart", "box")  # It must find the bindfs that only the other container still has.

@@ -62,9 +62,6 @@ def renamed(directory):
 
 @pytest.mark.root
 def test_a_flipped_bit_on_btrfs_is_found_and_the_next_backup_replaces_the_block(tmp_path):
-    def mount():
-        subprocess.run(["mount", "-o", "loop", image, disk], check=True)
-
     if "btrfs" not in Path("/proc/filesystems").read_text() or not shutil.which("mkfs.btrfs"):
         pytest.skip("this needs btrfs in the kernel, and mkfs.btrfs")
     image, disk, data = tmp_path / "image", tmp_path / "disk", random.Random(1).randbytes(1 << 20)
@@ -72,17 +69,18 @@ def test_a_flipped_bit_on_btrfs_is_found_and_the_next_backup_replaces_the_block(
     image.touch()
     os.truncate(image, 32 << 20)
     subprocess.run(["mkfs.btrfs", "-q", "--mixed", "-d", "single", "-m", "single", image], check=True)
-    mount()
+    subprocess.run(["mount", "-o", "loop", image, disk], check=True)
     try:
         repository = Repository.create(disk / "backups", "cluster")
         name, _ = add(repository, data), add(repository, b"other")
         block = repository.path / block_of(repository, name)
         sample = block.read_bytes()[8192:8256]
-        subprocess.run(["umount", disk], check=True)
+        subprocess.run(["sync", "--file-system", disk], check=True)
         with image.open("r+b") as file:
             file.seek(file.read().index(sample))
             file.write(bytes([sample[0] ^ 1]))
-        mount()
+        with block.open("rb") as file:  # An unmount would keep the cache if another namespace had copied the mount.
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         with pytest.raises(OSError, match="Input/output error"):
             block.read_bytes()
 
