@@ -157,7 +157,7 @@ class Drain(Relocation[DrainState]):
         except (ApiError, Failed) as error:
             has_snapshots = self.context.store.read(lambda: server_snapshots.on_host(id))
             if not may_restart and isinstance(error, Unimplemented):  # A paused server cannot be migrated cold.
-                raise Failed(f"{error.message} Run `nova0 unpause` first, and use --restart") from None
+                raise Failed(f"{error.message} Resume it with `nova0 start` first, and use --restart") from None
             if not may_restart or (has_snapshots and isinstance(error, Outdated)):  # A restart would not help.
                 raise
             if not self.state.restart:
@@ -203,7 +203,7 @@ class Drain(Relocation[DrainState]):
         """Plan to stop a server, to move its volumes and, if it is on the drained host, itself, and to start it."""
         reason = f"{server.name} must be stopped while its volumes move"
         if server.vm_state == VmState.PAUSED:
-            raise Failed(f"{reason}. Run `nova0 unpause` first, and use --restart")
+            raise Failed(f"{reason}. Resume it with `nova0 start` first, and use --restart")
         plan = self.checked_plan(server, volumes, is_strict=False, moves_server=server.host == self.state.label)
         if not self.state.restart:
             raise Failed(f"{reason}. Use --restart to allow that")

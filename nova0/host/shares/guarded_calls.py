@@ -23,6 +23,7 @@ SHARE_ATTRIBUTES, _SHARE_FLAGS = mounts.NO_SETUID | mounts.NO_DIRECTORY_TIMES, o
 Action = Callable[[int], tuple[int, bool] | None]
 _NO_FOLLOW, _EMPTY_PATH, _FSOPEN, _FSOPEN_CLOEXEC = 0x100, 0x1000, 430, 0x1
 _OVERLAY = b"overlay"
+_COMMA, _COLON = re.compile(rb"(?<!\\),"), re.compile(rb"(?<!\\):")  # A backslash escapes both.
 _LAYERS = (b"lowerdir", b"lowerdir+", b"datadir+", b"upperdir", b"workdir")
 
 
@@ -101,7 +102,7 @@ def _mount(
 ) -> None:
     """Mount a new file system. An overlay must not write to a share, because its copies keep their special bits."""
     if kind and kind.partition(b".")[0] == _OVERLAY and target and data and b"workdir" in data:
-        target, data = b"%d" % os.open(target, os.O_PATH), b",".join(map(_open_layers, _split(data, b",")))
+        target, data = b"%d" % os.open(target, os.O_PATH), b",".join(map(_open_layers, _COMMA.split(data)))
         os.fchdir(descriptors)
     else:
         os.close(descriptors)
@@ -115,12 +116,8 @@ def _open_layers(option: bytes) -> bytes:
         if b"workdir" in option or b"\\" in option:
             raise OSError(errno.EINVAL, "the option is unknown")
         return option
-    paths = _split(value, b":") if name == b"lowerdir" else [value]
+    paths = _COLON.split(value) if name == b"lowerdir" else [value]
     layers = [os.open(re.sub(rb"(?s)\\(.)", rb"\1", path), os.O_PATH) if path else None for path in paths]
     if name == b"workdir" and layers[0] is not None:
         _refuse_in_share(layers[0])
     return name + b"=" + b":".join(b"" if one is None else b"%d" % one for one in layers)
-
-
-def _split(text: bytes, separator: bytes) -> list[bytes]:
-    return re.split(rb"(?<!\\)" + separator, text)
