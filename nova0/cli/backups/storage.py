@@ -138,6 +138,6 @@ class HostStorage(RemoteStorage):
                 return self._client.ask(f"backups.{method}", host=self._host, root=self._root, **arguments)
         except (MeshError, Failure) as error:
             # A host of any release sends its OSError as text.
-            found = re.search(r"\[Errno (\d+)]", error.message) if isinstance(error, DriverError) else None
+            found = re.search(r"\[Errno ([0-9]{1,4})]", error.message) if isinstance(error, DriverError) else None
             is_full, number = isinstance(error, NoSpace), int(found[1]) if found else None
             raise DestinationError(f"{self}: {error.message}", is_full=is_full, number=number) from None
