@@ -35,7 +35,7 @@ def snapshot():
 
 
 def listed():
-    """Return the patterns of the page's table, each with whether it stays after a purge."""
+    """Return the path patterns that the manual lists, each with whether it remains after a purge."""
     rows = [line.split("|") for line in PAGE.read_text().partition("## Changes to the host")[2].splitlines()]
     return {one: row[3].strip() != "no" for row in rows if len(row) == 5 for one in re.findall("`(/.*?)`", row[1])}
 

@@ -15,7 +15,7 @@ class _Used(Exception):
 
 
 def fetch_offered(files: Files, offer: FileOffer, path: Path, on_progress: Progress) -> None:
-    """As `Files.fetch`, but raises FileIncomplete as soon as the stream is cut: a new offer goes on from there.
+    """Download an offered file. Raise FileIncomplete if the stream is interrupted; a new offer resumes the download.
 
     Raise NotEnoughSpace before the file would use the reserve of its file system."""
     free_space.require("a copy", (path, offer.size - free_space.allocated(path.with_name(path.name + ".part"))))
