@@ -13,6 +13,9 @@ from test_consoles import stack as stack
 from test_container_shell import _new_host as _new_host
 from test_container_shell import path
 from test_identity_delegation import by_credential
+from test_tunnels import echo
+from test_tunnels import guest as guest
+from test_tunnels import server as server
 
 from nova0 import config, websocket
 from nova0.controller.api import sessions
@@ -154,6 +157,19 @@ def test_sessions_and_urls_end_with_the_access(cloud, compute, owner, box, stack
     assert_ended(session)
     wait_until(lambda: len(compute.host.consoles.slots.taken) == 1)
     assert echoes(bystander)
+
+
+def test_a_tunnel_ends_with_the_access(cloud, compute, owner, server, guest, stack):
+    cloud.services.store.write(lambda: InstanceRow.change({"uuid": server}, project_id=owner.project_id))
+    stack.callback(
+        cloud.services.store.write, lambda: InstanceRow.change({"uuid": server}, project_id=cloud.demo.project_id)
+    )
+    connection = stack.enter_context(socket.create_connection(("127.0.0.1", urlsplit(cloud.url).port)))
+    target = f"/nova0/v1/tunnel/{server}/{guest(echo)}"
+    tunnel = websocket.connect(connection, "localhost", target, {"X-Auth-Token": owner.token})
+    assert echoes(tunnel)
+    demote(cloud, owner)
+    assert_ended(tunnel)
 
 
 def test_a_former_administrator_loses_the_shell_in_another_project(cloud, owner, box, stack):

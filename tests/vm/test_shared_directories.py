@@ -4,6 +4,7 @@ import fcntl
 import json
 import os
 import platform
+import re
 import shutil
 import signal
 import sqlite3
@@ -24,6 +25,9 @@ from tests.vm.test_three_hosts import NOVA0
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.root, oci.needs_tools]
+READ_FOR_USER_1000 = b"\2\0\0\0" + b"".join(
+    struct.pack("HHi", *one) for one in ((1, 6, -1), (2, 4, 1000), (4, 0, -1), (16, 4, -1), (32, 0, -1))
+)
 CHMOD_32 = """
 .globl _start
 _start: mov $15, %eax; mov $name, %ebx; mov $04755, %ecx; int $0x80
@@ -90,6 +94,17 @@ def locked(path):
         yield
 
 
+def follow_remedy(lab, words):
+    """Wait for the only health issue of a server, run the command in its remedy, and wait for its end."""
+
+    def issues():
+        return [one["reason"] for one in json.loads(lab.do("ps", "--json")) if words in (one["reason"] or "")]
+
+    [reason] = wait_until(issues, "the host reports it", timeout_s=90)
+    lab.do(*re.search(r"`nova0 (restart [^`]+)`", reason)[1].split())
+    wait_until(lambda: not issues(), "the issue ends")
+
+
 def privileged_files(directory):
     def is_privileged(path):
         status = path.lstat()
@@ -117,8 +132,7 @@ def test_the_host_and_its_containers_share_locks_pages_events_acls_and_owners(la
 
     scan.chmod(0o600)
     assert lab.shell("app", "cat /data/scan.pdf || echo refused") == "refused"
-    entries = ((1, 6, -1), (2, 4, 1000), (4, 0, -1), (16, 4, -1), (32, 0, -1))
-    os.setxattr(scan, "system.posix_acl_access", b"\2\0\0\0" + b"".join(struct.pack("HHi", *one) for one in entries))
+    os.setxattr(scan, "system.posix_acl_access", READ_FOR_USER_1000)
     assert lab.shell("app", "cat /data/scan.pdf") == "text"
     os.chown(scan, 33, 44)
     assert lab.shell("box", "cd /config; fallocate -l 4096 own; stat -c %u:%g scan.pdf own").split() == ["33:44", "0:0"]
@@ -170,7 +184,19 @@ def test_a_container_gains_nothing_when_its_guard_is_killed(lab):
     (directory / "killed").touch()
     wait_until(lambda: "done" in lab.do("log", "app"), "the container has tried")
     assert "not implemented" in lab.do("log", "app") and not privileged_files(directory)
-    lab.do("restart", "app")
+    follow_remedy(lab, "the guard of the shares")
+
+
+@pytest.mark.full
+def test_a_killed_bindfs_is_a_health_issue_until_a_restart(lab):
+    (file := lab.share("served") / "file").write_text("data")
+    file.chmod(0o4755)
+    daemons = processes(lab, "bindfs")
+    lab.launch("app", "app", "--share", "served:/m")
+    [bindfs] = set(processes(lab, "bindfs")) - set(daemons)
+    os.kill(bindfs, signal.SIGKILL)
+    follow_remedy(lab, "bindfs has exited")
+    assert lab.shell("app", "cat /m/file") == "data"
 
 
 @pytest.mark.full
@@ -280,10 +306,23 @@ def test_a_virtual_machine_sees_the_hosts_data_but_not_its_locks(lab):
     assert (directory / "file").read_text() == "guest\n"
     (directory / "file").write_text("the host\n")
     wait_until(lambda: lab.shell("vm", "cat /m/file") == "the host", "the guest's cache expires")
-    shutil.copy(shutil.which("flock"), directory)
-    for library in [word for word in run("ldd", shutil.which("flock")).split() if word.startswith("/")]:
-        shutil.copy(library, directory)
+    for program in map(shutil.which, ("flock", "inotifywait")):
+        for path in [program, *(word for word in run("ldd", program).split() if word.startswith("/"))]:
+            shutil.copy(path, directory)
     flock = "/m/ld-linux* --library-path /m /m/flock -n /m/lock"
     with locked(directory / "lock"):
         assert lab.shell("vm", f"{flock} echo free") == "free"
     assert lab.shell("vm", f"{flock} {flock} true || echo taken") == "taken"
+
+    watch = "/m/ld-linux* --library-path /m /m/inotifywait -e create --format %f /m"
+    lab.shell("vm", f"{watch} >/events 2>&1 </dev/null &")
+    wait_until(lambda: "established" in lab.shell("vm", "cat /events"), "inotifywait watches")
+    (by_host := directory / "by-host").write_text("text")
+    lab.shell("vm", "cat /m/by-host; touch /m/by-guest")
+    assert wait_until(lambda: re.findall(r"by-\w+", lab.shell("vm", "cat /events"))) == ["by-guest"]
+
+    by_host.chmod(0o600)
+    os.setxattr(by_host, "system.posix_acl_access", READ_FOR_USER_1000)
+    lab.shell("vm", "echo user:x:1000:1000::/:/bin/sh >>/etc/passwd; chmod 644 /m/file")
+    as_user = "su user -c 'cat /m/file; cat /m/by-host || echo refused' 2>/dev/null"
+    wait_until(lambda: lab.shell("vm", as_user).split() == ["the", "host", "refused"], "the ACL grants nothing")

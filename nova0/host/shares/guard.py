@@ -42,8 +42,11 @@ def execute(command: tuple[str, ...]) -> NoReturn:
     os.execvp(command[0], command)  # noqa: S606 - The driver has built the command.
 
 
-def enable() -> None:
-    """Guard this process and all that it starts. The supervisor exits with the last of them. Raise OSError."""
+def enable(lock: int | None = None) -> None:
+    """Guard this process and all that it starts. Raise OSError.
+
+    The supervisor exits with the last of them, and keeps the descriptor `lock` open until then.
+    """
     ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
     if not (pid := os.fork()):
         try:
@@ -52,7 +55,7 @@ def enable() -> None:
                 os.chdir("/")
                 os.dup2(theirs.detach(), 0)
                 ours.detach()
-                os.closerange(1, os.sysconf("SC_OPEN_MAX"))
+                os.closerange(1 if lock is None else os.dup2(lock, 1) + 1, os.sysconf("SC_OPEN_MAX"))
                 message, [listener], *_ = socket.recv_fds(channel := socket.socket(fileno=0), 1 << 16, 1)
                 channel.close()
                 _supervise(listener, pickle.loads(message))  # noqa: S301 - Its own parent has sent it.

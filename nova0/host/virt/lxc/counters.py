@@ -121,6 +121,11 @@ def _mount_points(guest: Guest, script: int, setup: Setup) -> list[tuple[str, st
     return found
 
 
+def script_of(guest: Guest) -> int:
+    """Return the process ID of the start.sh of a running container. Raise OSError or LookupError."""
+    return _find_processes(guest)[0]
+
+
 def _find_processes(guest: Guest) -> tuple[int, str]:
     """Return the process ID of start.sh, and the cgroups of the container's first process. Raise LookupError."""
     for script in _children(guest.monitor):

@@ -26,7 +26,8 @@ from nova0.host.virt.lxc.namespaces import LXC_PATH, SETUP, in_child, run, runni
 from nova0.system import mounts
 from nova0.system.container_ids import IDS
 
-PREPARED, _SERVED = f"{LXC_PATH}/shares", f"{LXC_PATH}/bindfs"
+PREPARED, SERVED = f"{LXC_PATH}/shares", f"{LXC_PATH}/bindfs"
+GUARD_LOCK = "guard.lock"  # The guard holds this file of the container's directory for as long as it runs.
 OVERLAY = "overlay"  # With this layout, the root file system has the IDs of the running container already.
 # These are the reasons for bindfs.
 UNMAPPABLE, PRIVILEGED, UNCHECKED, UNGUARDED = "unmappable", "privileged", "unchecked", "unguarded"
@@ -48,10 +49,20 @@ def main(action: str, subject: str, *arguments: str) -> None:
                 served = [one["path"] for one in bindfs.get(share["id"], ())]
                 prepare(share, first_id, served if _has_guard(setup) else None)
         if needs_guard(setup):
-            guard.enable()
+            guard.enable(_lock_for_guard())
     except OSError as error:
         sys.exit(error.strerror or str(error))
     guard.execute(arguments)
+
+
+def _lock_for_guard() -> int | None:
+    """Return a locked descriptor of a new GUARD_LOCK. On a full disk, the guard runs without one."""
+    with suppress(OSError):
+        with suppress(FileNotFoundError):
+            os.unlink(GUARD_LOCK)  # The guard of the previous start may still hold it.
+        fcntl.flock(lock := os.open(GUARD_LOCK, os.O_RDONLY | os.O_CREAT, 0o600), fcntl.LOCK_EX)
+        return lock
+    return None
 
 
 def needs_guard(setup: dict[str, Any]) -> bool:
@@ -174,7 +185,7 @@ def _through_bindfs(path: str, first_id: int, attributes: int) -> int:
     """Return a detached mount of a directory. One bindfs serves its whole file system, because shares can overlap."""
     root = _mount_point_of(path)
     identity = f"{root} {os.stat(root).st_dev} {first_id}"
-    served = f"{_SERVED}/{hashlib.sha256(os.fsencode(identity)).hexdigest()}"
+    served = f"{SERVED}/{hashlib.sha256(os.fsencode(identity)).hexdigest()}"
     with ExitStack() as stack:
         stack.callback(os.close, lock := os.open("..", os.O_RDONLY))  # This is the directory of all containers.
         fcntl.flock(lock, fcntl.LOCK_EX)

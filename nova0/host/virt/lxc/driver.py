@@ -7,7 +7,6 @@ import json
 import logging
 import os
 import re
-import shlex
 import shutil
 import socket
 import tempfile
@@ -20,7 +19,6 @@ from pathlib import Path
 from typing import ClassVar
 
 import gevent
-import msgspec
 from msgspec.structs import replace
 
 from nova0.disk_image import layout
@@ -31,7 +29,7 @@ from nova0.host.virt.lxc import (
     application,
     config,
     counters,
-    directories,
+    directory_mounts,
     disk_copies,
     disk_faults,
     disk_server,
@@ -39,9 +37,11 @@ from nova0.host.virt.lxc import (
     images,
     out_of_memory,
     root_disk,
+    start_scripts,
 )
 from nova0.host.virt.lxc import disks as files
-from nova0.host.virt.lxc.control import DIRECTORIES_CONFIG, ContainerControl
+from nova0.host.virt.lxc.control import ContainerControl
+from nova0.host.virt.lxc.host_shares import HostShares
 from nova0.host.virt.lxc.sessions import ContainerConsoles
 from nova0.host.virt.lxc.setup import Setup
 from nova0.host.virt.lxc.snapshots import ContainerSnapshots
@@ -59,7 +59,7 @@ from nova0.objects.instance import Instance
 from nova0.objects.network.topology import Port
 from nova0.objects.share import USB
 from nova0.objects.states import PowerState
-from nova0.system import atomic_file, programs
+from nova0.system import atomic_file
 from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
@@ -118,6 +118,7 @@ class LxcDriver(ContainerControl):
         self._images = images.ImageCache(self.directory / "_images")
         self._stop_requests: dict[str, float] = {}
         self._copies = disk_copies.DiskCopies(self)
+        self._shares = HostShares(self._guests)
 
     def check(self) -> None:
         super().check()
@@ -174,6 +175,7 @@ class LxcDriver(ContainerControl):
     def close(self) -> None:
         super().close()
         self.disk_faults.close()
+        self._shares.close()
 
     def find(self, uuid: str) -> Found | None:
         """Show a container as paused while its disks wait. The driver resumes it, so `disk_error` is not set."""
@@ -233,7 +235,7 @@ class LxcDriver(ContainerControl):
         with self.step(f"starting guest {uuid}"):
             setup, started = Setup.of(guest), guest.directory / helper.STARTED
             sources.check(setup.shares, self.host, self.state_dir)
-            self._choose_mounts(guest, setup)
+            self._shares.choose_mounts(guest, setup)
             devices.update(uuid, sources.device_numbers(setup.shares))
             if setup.is_application:
                 text = application.resolve_user(
@@ -241,50 +243,24 @@ class LxcDriver(ContainerControl):
                 )
                 atomic_file.write(guest.directory / application.USER_CONFIG, text, sync=False)
             setup.save(guest)
-            self._write_scripts(guest, setup)
+            start_scripts.write(guest, setup, self.first_id_of(guest))
             started.unlink(missing_ok=True)
+            (guest.directory / directory_mounts.GUARD_LOCK).unlink(missing_ok=True)
             (guest.directory / "delay").unlink(missing_ok=True)  # A new start forgets the backoff of a crash loop.
         try:
             super().start(uuid)
         except DriverError:
             if not (setup.is_application and started.exists()):  # An application may finish at once.
                 raise
-        others = self._other_setups(guest, running=True).values()
         mounts = [(f"share {one.name}", one.path) for one in setup.shares]
         mounts += [("a volume", one.path) for one in setup.volumes.values()]
-        _log_warnings(guest, [*mount_path.warnings(mounts), *directories.warnings(setup, others)])
-
-    def _other_setups(self, guest: Guest, *, running: bool) -> dict[str, Setup]:
-        setups = {}
-        for other in list(self._guests.values()) if directories.shared_by(Setup.of(guest)) else ():
-            with suppress(OSError, msgspec.DecodeError):  # A damaged container must not keep the others from starting.
-                if other is not guest and bool(other.monitor) == running:
-                    setups[other.uuid] = Setup.of(other)
-        return setups
-
-    def _choose_mounts(self, guest: Guest, setup: Setup, *, scans: bool = True) -> None:
-        running, stopped = (self._other_setups(guest, running=one) for one in (True, False))
-        directories.choose(setup, running, stopped.values(), scans=scans)
+        _log_warnings(guest, [*mount_path.warnings(mounts), *self._shares.warnings(guest, setup)])
 
     def share_warnings(self, uuid: str) -> list[str]:
         setup = Setup.of(guest := self.guest(uuid))
         if not guest.monitor:  # Only a start searches the files.
-            self._choose_mounts(guest, setup, scans=False)
-        return directories.warnings(setup, self._other_setups(guest, running=True).values())
-
-    def _write_scripts(self, guest: Guest, setup: Setup) -> None:
-        """Write the commands that start.sh runs. A restored snapshot may have changed the layout of the disk."""
-        has_overlay = bool(files.image_of(disk := _root_disk(guest)))
-        mode = "common" if setup.bindfs and has_overlay else "write"
-        mount = files.root_mount_command(disk, self.first_id_of(guest), mode)
-        stop = f"exec {shlex.join(programs.python_module(out_of_memory.__name__))}\n"
-        launcher = directories.launcher(setup, has_overlay=has_overlay)
-        plain = (guest.directory / "config").read_text()
-        special = config.for_directories(plain, has_common_ids=bool(setup.bindfs)) if launcher else ""
-        scripts = {"overlay": mount, "stop-hook": stop, DIRECTORIES_CONFIG: special, "launcher": launcher}
-        for name, text in scripts.items():
-            if not (path := guest.directory / name).exists() or path.read_text() != text:
-                atomic_file.write(path, text, sync=False)
+            self._shares.choose_mounts(guest, setup, scans=False)
+        return self._shares.warnings(guest, setup)
 
     def prepare_image(self, image: ImageRef, file: Path) -> None:
         if image.disk_format == layout.ROOT_TAR and (
@@ -300,7 +276,7 @@ class LxcDriver(ContainerControl):
 
     def start_timeout_s(self, guest: Guest) -> float:
         """Allow for the file system check of large volumes, and for the repair of the root disk."""
-        is_checked = Setup.of(guest).volumes or root_disk.has_errors(str(_root_disk(guest)))
+        is_checked = Setup.of(guest).volumes or root_disk.has_errors(str(start_scripts.root_disk_of(guest)))
         return files.TIMEOUT_S if is_checked else super().start_timeout_s(guest)
 
     def copy_disk(self, guest: Guest, disk: Path, target: Path) -> None:
@@ -379,6 +355,7 @@ class LxcDriver(ContainerControl):
 
     def tend(self) -> None:
         self.disk_faults.check(list(self._guests.values()))
+        self._shares.check()
         self._images.clean()
         for guest in [one for one in self._guests.values() if one.monitor]:
             with suppress(OSError, LookupError, ValueError):  # The container is starting or stopping.
@@ -386,7 +363,7 @@ class LxcDriver(ContainerControl):
 
     def troubles(self) -> list[Trouble]:
         since = time.time() - OOM_ISSUE_S
-        return [*super().troubles(), *self.disk_faults.troubles()] + [
+        return [*super().troubles(), *self.disk_faults.troubles(), *self._shares.troubles()] + [
             Trouble(what=f"container {uuid} ran {out_of_memory.WHAT}", remedy=remedy, server=uuid)
             for uuid, guest in self._guests.items()
             if (remedy := out_of_memory.remedy_if_recent(guest.directory, since))
@@ -487,11 +464,6 @@ class LxcDriver(ContainerControl):
 def _log_warnings(guest: Guest, warnings: Iterable[str]) -> None:
     with suppress(OSError), open(guest.directory / monitor.LOG, "a") as log:
         log.writelines(f"nova0: warning: {one}\r\n" for one in warnings)
-
-
-def _root_disk(guest: Guest) -> Path:
-    """Return the disk that start.sh gets as its first argument."""
-    return guest.directory / guest.definition.command[len(files.PRIVATE_MOUNTS) + 1]
 
 
 def _set_freezer(file: Path, state: str) -> None:

@@ -1,0 +1,33 @@
+"""Writes the commands that start.sh runs for a container."""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+
+from nova0.host.virt.lxc import config, directories, out_of_memory
+from nova0.host.virt.lxc import disks as files
+from nova0.host.virt.lxc.control import DIRECTORIES_CONFIG
+from nova0.host.virt.lxc.setup import Setup
+from nova0.host.virt.supervised.driver import Guest
+from nova0.system import atomic_file, programs
+
+
+def write(guest: Guest, setup: Setup, first_id: int) -> None:
+    """Update the scripts before each start, because a restored snapshot may have changed the layout of the disk."""
+    has_overlay = bool(files.image_of(disk := root_disk_of(guest)))
+    mode = "common" if setup.bindfs and has_overlay else "write"
+    mount = files.root_mount_command(disk, first_id, mode)
+    stop = f"exec {shlex.join(programs.python_module(out_of_memory.__name__))}\n"
+    launcher = directories.launcher(setup, has_overlay=has_overlay)
+    plain = (guest.directory / "config").read_text()
+    special = config.for_directories(plain, has_common_ids=bool(setup.bindfs)) if launcher else ""
+    scripts = {"overlay": mount, "stop-hook": stop, DIRECTORIES_CONFIG: special, "launcher": launcher}
+    for name, text in scripts.items():
+        if not (path := guest.directory / name).exists() or path.read_text() != text:
+            atomic_file.write(path, text, sync=False)
+
+
+def root_disk_of(guest: Guest) -> Path:
+    """Return the disk that start.sh gets as its first argument."""
+    return guest.directory / guest.definition.command[len(files.PRIVATE_MOUNTS) + 1]
