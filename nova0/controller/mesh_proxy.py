@@ -31,7 +31,7 @@ class MeshProxy:
         self._at_work = 0
         self.redundancy: Callable[[], Redundancy] = Redundancy
         self.store_problem: Callable[[], str] = str
-        self.task_problems = node.tasks.problems
+        self.task_problems = node.tasks.problems_by_key
 
     def call(
         self,

@@ -120,7 +120,7 @@ class Mesh(Protocol):
         """A function that returns the state of the other controllers and of the standby."""
 
     @property
-    def task_problems(self) -> Callable[[], list[str]]:
+    def task_problems(self) -> Callable[[], dict[str, str]]:
         """A function that describes the controller's background tasks that need an administrator."""
 
     @property

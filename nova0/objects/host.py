@@ -73,11 +73,13 @@ FIREWALL_BLOCKS = "this host's firewall blocks"  # how `Trouble.what` starts for
 
 
 class Trouble(msgspec.Struct, frozen=True, kw_only=True):
-    """What a host cannot mend by itself, for a person: shown by `nova0 doctor` and `nova0 ps`."""
+    """A health issue that a host reports. The fields have the same meaning as those of the controller's `Issue`."""
 
     what: Line
     remedy: Line
-    server: Word = ""  # the uuid of the one it concerns
+    server: Word = ""
+    key: Line = ""
+    title: Line = ""
 
 
 class Hardware(msgspec.Struct, frozen=True, kw_only=True):

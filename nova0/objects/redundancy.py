@@ -61,6 +61,7 @@ class Problem(Struct, frozen=True):
     what: str
     remedy: str
     is_transfer: bool = False  # A large file may be on its way.
+    key: str = ""  # See `Issue.key`.
 
 
 class Redundancy(Struct, frozen=True, kw_only=True):
@@ -74,23 +75,42 @@ class Redundancy(Struct, frozen=True, kw_only=True):
     def problems(self) -> list[Problem]:
         """Return the conditions that reduce the cloud's protection against the loss of a machine."""
         found = [
-            Problem(one.host, f"the controller is {one.state}", f"run `nova0 up` there, or `nova0 evict {one.host}`")
+            Problem(
+                one.host,
+                f"the controller is {one.state}",
+                f"run `nova0 up` there, or `nova0 evict {one.host}`",
+                key="controller down",
+            )
             for one in self.controllers
             if one.state not in ("up", "suspect")
         ]
         remedy = "wait for the transfer, or check its free space and the leader's log"
         found += [
-            Problem(one.host, "the controller lacks data files", remedy, is_transfer=True)
+            Problem(one.host, "the controller lacks data files", remedy, is_transfer=True, key="controller files")
             for one in self.controllers
             if one.state in ("up", "suspect") and not one.complete
         ]
         if (standby := self.standby) and (standby.age_s is None or standby.age_s > MAX_STANDBY_AGE_S):
             age = "is not complete" if standby.age_s is None else f"is {standby.age_s:.0f} s old"
             remedy = standby.error or "wait for the transfer"
-            found.append(Problem(standby.host, f"the standby's copy {age}", remedy, is_transfer=not standby.error))
+            found.append(
+                Problem(
+                    standby.host,
+                    f"the standby's copy {age}",
+                    remedy,
+                    is_transfer=not standby.error,
+                    key="standby behind",
+                )
+            )
         elif standby and standby.error:
-            found.append(Problem(standby.host, "the standby's copy is not complete", standby.error))
+            found.append(
+                Problem(standby.host, "the standby's copy is not complete", standby.error, key="standby error")
+            )
         elif standby and standby.missing_files:
             remedy = "run `nova0 doctor` and `nova0 standby status` on the controller"
-            found.append(Problem(standby.host, f"the standby lacks data files ({standby.missing_files})", remedy))
+            found.append(
+                Problem(
+                    standby.host, f"the standby lacks data files ({standby.missing_files})", remedy, key="standby files"
+                )
+            )
         return found

@@ -68,18 +68,21 @@ class Tasks:
                 task.first_failure = None
 
     def problems(self) -> list[str]:
+        return list(self.problems_by_key().values())
+
+    def problems_by_key(self) -> dict[str, str]:
         """Return one sentence for each task that needs an administrator, and forget the tasks that have finished."""
-        found, now = [], time.monotonic()
+        found, now = {}, time.monotonic()
         for name, task in list(self._tasks.items()):
             subject, since = f'the task "{name}"', utc_minute(task.since)
             if crash := getattr(task.greenlet, "exception", None):
-                found.append(f"{subject} has stopped (since {since}): {_cause(crash)}")
+                found[f"stopped task {name}"] = f"{subject} has stopped (since {since}): {_cause(crash)}"
             elif task.greenlet.dead and now - task.ended > FINISHED_AFTER_S:
                 del self._tasks[name]
             elif task.deadline is not None and now > task.deadline:
-                found.append(f"{subject} is overdue (since {since}): its run does not end")
+                found[f"overdue task {name}"] = f"{subject} is overdue (since {since}): its run does not end"
             elif task.is_failing(now) and task.ended - (task.first_failure or now) >= FAILING_AFTER_S:
-                found.append(f"{subject} keeps failing (since {since}): {task.cause}")
+                found[f"failing task {name}"] = f"{subject} keeps failing (since {since}): {task.cause}"
         return found
 
 

@@ -88,22 +88,38 @@ def issues(services: Services) -> list[Issue]:
     try:
         state = load(services)
     except AcmeError as error:
-        return [Issue("controller", error.message, "restore that file, or run `nova0 tls acme` again")]
+        return [
+            Issue("controller", error.message, "restore that file, or run `nova0 tls acme` again", key="state file")
+        ]
     found = [
-        Issue(host, f"the ACME certificate was not updated there: {why}", "fix or upgrade that controller")
+        Issue(
+            host,
+            f"the ACME certificate was not updated there: {why}",
+            "fix or upgrade that controller",
+            key="undelivered",
+        )
         for host, why in state.undelivered.items()
     ]
     if state.settings is None:
         return found
     subject, now = f"the ACME certificate for {state.settings.names[0]}", time.time()
     if why := obstacle(services) or name_conflict(services, state.settings.names):
-        found.append(Issue("controller", f"{subject} is not in use", why))
+        found.append(Issue("controller", f"{subject} is not in use", why, key="not in use"))
     if state.error or now > state.obtained + WARN_AT * (state.expires - state.obtained):
         what = f"{subject} {'expires' if now < state.expires else 'expired'} at {iso_time(state.expires)}"
         cause = f"failed: {state.error}" if state.error else "is overdue"
-        found.append(Issue("controller", f"{what}, and its renewal {cause}", "fix that, then run `nova0 tls renew`"))
+        found.append(
+            Issue(
+                "controller",
+                f"{what}, and its renewal {cause}",
+                "fix that, then run `nova0 tls renew`",
+                key=f"renewal, expired: {now >= state.expires}",
+            )
+        )
     if state.cleanup_error:
-        found.append(Issue("controller", state.cleanup_error, "delete the TXT record, fix the hook, and renew"))
+        found.append(
+            Issue("controller", state.cleanup_error, "delete the TXT record, fix the hook, and renew", key="cleanup")
+        )
     return found
 
 

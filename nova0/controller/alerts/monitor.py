@@ -108,7 +108,10 @@ def _load() -> State:
 
 def _items(check: str, found: list[Issue]) -> list[Item]:
     if more := found[MAX_PER_CHECK:]:
-        found = [*found[:MAX_PER_CHECK], Issue("controller", f"more issues: {len(more)}", "run `nova0 doctor`")]
+        found = [
+            *found[:MAX_PER_CHECK],
+            Issue("controller", f"more issues: {len(more)}", "run `nova0 doctor`", key="more"),
+        ]
     return [
         Item(
             id=id,

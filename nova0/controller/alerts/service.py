@@ -104,6 +104,7 @@ def issues(services: Services) -> list[Issue]:
                 f"alert destination {row.name}",
                 f"{'heartbeats' if row.heartbeat_s else 'alerts'} cannot be delivered: {state.error}",
                 f"fix the cause and run `nova0 alert test {row.name}`, or remove the destination",
+                key=row.id,
             )
             for row in rows
             if (state := states.get(row.id)) and state.failing_since and now() - state.failing_since > FAILING_AFTER_S

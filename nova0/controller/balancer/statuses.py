@@ -36,6 +36,7 @@ def issues(services: Services) -> list[Issue]:
             "start nova0 on the host, or power it off and provide another host"
             if row.stranded
             else f"fix the cause, and run `openstack loadbalancer failover {row.id}`",
+            key=f"{row.id} {'stranded' if row.stranded else 'fault'}",
         )
         for row in services.store.read(lambda: BalancerRow.where("fault != '' OR stranded != '' ORDER BY created_at"))
     ]

@@ -26,4 +26,7 @@ def unreachable(services: Services) -> list[Issue]:
     """Return one health issue for each cell whose link is down. A cell reports the cells below it."""
     remedy = "check the link and the site's controller; see `nova0 cell list`"
     down = [cell for cell in services.store.read(CellRow.all) if not cell.is_up]
-    return [Issue(f"cell {cell.name}", f"the cell is unreachable ({cell.error})", remedy) for cell in down]
+    return [
+        Issue(f"cell {cell.name}", f"the cell is unreachable ({cell.error})", remedy, key="unreachable")
+        for cell in down
+    ]

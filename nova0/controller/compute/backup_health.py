@@ -46,16 +46,24 @@ def _issues(plan: BackupPlanRow) -> Iterator[Issue]:
     first_due_at = plan.scheduled_at if plan.time_of_day else plan.created_at
     is_late = now() - first_due_at > OVERDUE_AFTER_S and (plan.pending or not awaits_time)
     if is_settled and is_late and not (plan.runs or plan.tag):
-        yield Issue(place, "the first backup is overdue", stuck, plan.server_id or "")
+        yield Issue(place, "the first backup is overdue", stuck, plan.server_id or "", key="first overdue")
     for id, run in plan.runs.items():
         kind, server = ("volume", "") if "volume_id" in run else ("server", id)
         if error := backup_plans.outcome(run)["failure"]:
             remedy = "fix the cause, and the plan tries again within an hour; `nova0 backup-plan list` shows it"
             if backup_plans.has_only_image(run):
                 remedy = f"fix the cause, and run `nova0 backup-plan run {plan.id[:8]}`"
-            yield Issue(place, f"the backup of {kind} {id} ({_name(kind, id)}) failed: {error}", remedy, server)
+            yield Issue(
+                place,
+                f"the backup of {kind} {id} ({_name(kind, id)}) failed: {error}",
+                remedy,
+                server,
+                key=f"failed {id}",
+            )
         elif is_settled and steady_now() - run["at"] > limit_s and (id in plan.pending or not awaits_time):
-            yield Issue(place, f"the backup of {kind} {id} ({_name(kind, id)}) is overdue", stuck, server)
+            yield Issue(
+                place, f"the backup of {kind} {id} ({_name(kind, id)}) is overdue", stuck, server, key=f"overdue {id}"
+            )
 
 
 def _name(kind: str, id: str) -> str:

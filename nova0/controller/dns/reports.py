@@ -54,14 +54,21 @@ def issues(services: Services) -> list[Issue]:
                 "no host that serves DNS is reachable",
                 bool(serving.servers().keys() & shutdowns.recorded()),
             )
-            found.append(Issue("controller", what, f"start one, or {serving.REMEDY}", is_expected=is_rebooting))
+            found.append(
+                Issue("controller", what, f"start one, or {serving.REMEDY}", is_expected=is_rebooting, key="no server")
+            )
         for host in sorted(hosts):
             if failed := [f"{zone.name}: {error}" for zone in zones if (error := zone.report_of(host).error)]:
                 what = f"{len(failed)} of {len(zones)} DNS zones failed, such as {failed[0]}"
-                found.append(Issue(host, what, "fix the cause, or set dns_listen = none on this host"))
+                found.append(Issue(host, what, "fix the cause, or set dns_listen = none on this host", key="zones"))
         usable = {key.name for key in host_views.keys(services.state_dir)}
         return found + [
-            Issue("controller", f"the TSIG key {row.name} cannot be decrypted", "set its secret again")
+            Issue(
+                "controller",
+                f"the TSIG key {row.name} cannot be decrypted",
+                "set its secret again",
+                key=f"TSIG key {row.name}",
+            )
             for row in TsigKeyRow.where("TRUE")
             if f"{row.name}." not in usable
         ]

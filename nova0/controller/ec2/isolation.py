@@ -60,7 +60,7 @@ def outdated_hosts(services: Services) -> list[Issue]:
     try:
         services.store.read(check)
     except Conflict as error:
-        return [Issue("EC2", error.message, "upgrade nova0 on those hosts")]
+        return [Issue("EC2", error.message, "upgrade nova0 on those hosts", key="outdated hosts")]
     return []
 
 

@@ -51,12 +51,14 @@ def issues(services: Services) -> Iterator[Issue]:
             row.error.rstrip("."),
             f"fix the cause and run `nova0 sso check {row.id}`; a user loses access "
             f"{row.authorization_ttl_s / 3600:.3g} hours after the last confirmation",
+            key="error",
         )
     for row in services.store.read(lambda: list(filter(rules.makes_everyone_admin, ProviderRow.where("enabled")))):
         yield Issue(
             f"provider {row.id}",
             "the group * has the role admin, so every user of the provider is an administrator of the whole cloud",
             "revoke that role, which `openstack role assignment list --names` shows, and give the role manager instead",
+            key="everyone is admin",
         )
 
 

@@ -35,7 +35,15 @@ def missing(services: Services) -> list[Issue]:
     """Return one issue for each resource that still needs a file which the last scan did not find."""
     absent = _absent(services.state_dir, set(services.store.read(_recorded)))
     lost = services.store.read(lambda: audit.owners(DATABASE, absent)) if absent else []
-    return [Issue("controller", f"the data of {one.title()} is missing", "run `nova0 store files`") for one in lost]
+    return [
+        Issue(
+            "controller",
+            f"the data of {one.title()} is missing",
+            "run `nova0 store files`",
+            key=" ".join(one.resource[:2]),
+        )
+        for one in lost
+    ]
 
 
 def _absent(state_dir: Path, names: set[str]) -> list[str]:

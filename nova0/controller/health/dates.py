@@ -21,11 +21,13 @@ def certificates(services: Services) -> list[Issue]:
     served = CONF.api.tls_cert_file if "tls_cert_file" in CONF.api else None
     if served and (end := _imminent_end(Path(served), WARN_BEFORE)):
         what = f"the API's certificate {served} is valid only until {end}"
-        found.append(Issue("controller", what, "replace that file, then run `nova0 down` and `nova0 up`"))
+        found.append(
+            Issue("controller", what, "replace that file, then run `nova0 down` and `nova0 up`", key="API certificate")
+        )
     if end := _imminent_end(directory / tls.FORMER_CA, 3 * WARN_BEFORE):
         what = f"older copies of the cloud's CA certificate are valid only until {end}"
         remedy = f"give clients {directory / 'ca.pem'}, then delete {directory / tls.FORMER_CA}"
-        found.append(Issue("controller", what, remedy))
+        found.append(Issue("controller", what, remedy, key="former CA"))
     return found
 
 
@@ -39,7 +41,14 @@ def retention(services: Services) -> list[Issue]:
         what = f"retention lags by {days}, so expired servers, objects and old rows are deleted late"
     else:
         what = f"the system clock is {days} behind the latest time that retention has seen"
-    return [Issue("controller", what, "check the system clock; if it is right, run `nova0 manage db sync-clock`")]
+    return [
+        Issue(
+            "controller",
+            what,
+            "check the system clock; if it is right, run `nova0 manage db sync-clock`",
+            key="lags" if lag_s > 0 else "leads",
+        )
+    ]
 
 
 def _imminent_end(path: Path, notice: timedelta) -> str:

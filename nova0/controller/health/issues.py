@@ -32,7 +32,9 @@ RECORDS_FACT = "health_issues"
 class Issue(msgspec.Struct, frozen=True):
     """A condition that needs an administrator. `host` is a host or another place, such as "cell east".
 
-    In `what`, only numbers and the text from the first comma, colon or parenthesis on may change while it lasts.
+    `key` identifies the issue among those of its check and of its server, or else its host. A worse failure needs
+    another key, because the other texts can change without a new alert. `title` is the subject of the alert. It leads
+    with what is affected and how, as in "Server web is down: its kernel panicked", and defaults to `host` and `what`.
     """
 
     host: str
@@ -41,6 +43,8 @@ class Issue(msgspec.Struct, frozen=True):
     server: str = ""
     is_expected: bool = False  # It usually ends by itself, so its alert waits longer.
     since: float | None = None  # `find` sets this Unix time once the monitor has seen the issue.
+    key: str = ""
+    title: str = ""
 
 
 def find(services: Services, wanted: Callable[[Check], bool] = lambda check: True) -> dict[str, list[Issue]]:
@@ -102,4 +106,6 @@ def _run(services: Services, check: Check) -> list[Issue]:
         raise
     except Exception:
         LOG.exception("the health check %s failed", check.name)
-        return [Issue("controller", f"the health check {check.name} failed", "see the controller's log")]
+        return [
+            Issue("controller", f"the health check {check.name} failed", "see the controller's log", key="check failed")
+        ]

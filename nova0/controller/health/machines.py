@@ -27,7 +27,7 @@ _LOAD = """
 def incompatible(services: Services) -> list[Issue]:
     """Return one issue for each host whose version cannot work with this controller."""
     return [
-        Issue(one.host, INCOMPATIBLE_VERSION, one.incompatibility)
+        Issue(one.host, INCOMPATIBLE_VERSION, one.incompatibility, key="incompatible")
         for one in services.hosts.all()
         if one.incompatibility
     ]
@@ -55,13 +55,20 @@ def unreachable(services: Services) -> list[Issue]:
             load = f"{servers} server{'s' * (servers != 1)} and {volumes} volume{'s' * (volumes != 1)}"
             if not row.forced_down and row.host not in stopped:
                 remedy = f"start it and its nova0; if it is lost, power it off and run `nova0 fence {row.host}`"
-                found.append(Issue(row.host, f"the host is down, with {load}", remedy))
+                found.append(Issue(row.host, f"the host is down, with {load}", remedy, key="down"))
             elif not row.forced_down and (servers or volumes):
                 remedy = f"start it, or run `openstack compute service set --disable {row.host} nova-compute`"
-                found.append(Issue(row.host, f"the host has not returned from its shutdown, with {load}", remedy))
+                found.append(
+                    Issue(
+                        row.host,
+                        f"the host has not returned from its shutdown, with {load}",
+                        remedy,
+                        key="not returned",
+                    )
+                )
             elif servers or volumes:
                 remedy = "evacuate or restore them (docs/how-to/backup.md), delete them, or bring the host back"
-                found.append(Issue(row.host, f"the host is fenced, but still has {load}", remedy))
+                found.append(Issue(row.host, f"the host is fenced, but still has {load}", remedy, key="fenced"))
         return found
 
     return services.store.read(transaction)
@@ -79,7 +86,7 @@ def awaits_hosts(services: Services) -> bool:
 def redundancy(services: Services) -> list[Issue]:
     """Return the conditions that reduce the protection against the loss of a controller."""
     problems = services.mesh.redundancy().problems() if services.mesh else []
-    return [Issue(one.host, one.what, one.remedy, is_expected=one.is_transfer) for one in problems]
+    return [Issue(one.host, one.what, one.remedy, is_expected=one.is_transfer, key=one.key) for one in problems]
 
 
 def reported(services: Services) -> list[Issue]:
@@ -102,5 +109,6 @@ def _reports() -> Iterator[Issue]:
     for host, troubles in host_records.reported("troubles").items():
         with suppress(msgspec.MsgspecError):  # `nova0 doctor` names a host whose report cannot be read.
             yield from (
-                Issue(host, one.what, one.remedy, one.server) for one in msgspec.convert(troubles, list[Trouble])
+                Issue(host, one.what, one.remedy, one.server, key=one.key, title=one.title)
+                for one in msgspec.convert(troubles, list[Trouble])
             )

@@ -9,11 +9,19 @@ from nova0.controller.services import Services
 def failing(services: Services) -> list[Issue]:
     """Return an issue for each task that keeps failing, hangs or has stopped. Hosts report their own tasks."""
     remedy = "see log/controller.log in the state directory; fix the cause, or run `nova0 down` and `nova0 up`"
-    return [Issue("controller", what, remedy) for what in (services.mesh.task_problems() if services.mesh else ())]
+    problems = services.mesh.task_problems() if services.mesh else {}
+    return [Issue("controller", what, remedy, key=key) for key, what in problems.items()]
 
 
 def database(services: Services) -> list[Issue]:
     """Return an issue from the time that the database refuses a transaction until a write succeeds."""
     if not (error := services.mesh and services.mesh.store_problem()):
         return []
-    return [Issue("controller", f"the database cannot save changes: {error}", "fix that; operations wait until then")]
+    return [
+        Issue(
+            "controller",
+            f"the database cannot save changes: {error}",
+            "fix that; operations wait until then",
+            key="writes",
+        )
+    ]

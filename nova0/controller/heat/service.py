@@ -106,11 +106,15 @@ def issues(services: Services) -> list[Issue]:
     heat, used = services.store.read(lambda: (current(), BlockRow.select().count() / MAX_BLOCKS))
     found = []
     if heat.error:
-        found.append(Issue("controller", f"Heat is not running: {heat.error}", "see docs/how-to/heat.md"))
+        found.append(
+            Issue("controller", f"Heat is not running: {heat.error}", "see docs/how-to/heat.md", key="not running")
+        )
     if heat.status != "disabled" and installation.is_outdated(services.state_dir):
         remedy = "run `nova0 addon enable heat` while no stack is changing, because it restarts Heat"
-        found.append(Issue("controller", "Heat's packages were installed by another release of nova0", remedy))
+        found.append(
+            Issue("controller", "Heat's packages were installed by another release of nova0", remedy, key="outdated")
+        )
     if used >= NEARLY_FULL:
         remedy = "delete stacks or software configs, or purge a project; a deleted stack frees its space after a day"
-        found.append(Issue("controller", f"Heat's database is {used:.0%} full", remedy))
+        found.append(Issue("controller", f"Heat's database is {used:.0%} full", remedy, key="database"))
     return found

@@ -31,14 +31,19 @@ def forget(id: str) -> None:
 
 def titles() -> list[str]:
     """Return the kind and the name of each missing resource that has not been deleted since."""
-    found = []
+    return list(_titles_by_id().values())
+
+
+def _titles_by_id() -> dict[str, str]:
+    found: dict[str, str] = {}
     for id, kind in _load().items():
         rows: Sequence[InstanceRow | VolumeRow | VolumeSnapshotRow]
         if kind == "server":
             rows = InstanceRow.where("uuid = ? AND deleted_at IS NULL", id, names=("name",))
         else:
             rows = (VolumeRow if kind == "volume" else VolumeSnapshotRow).where("id = ?", id, names=("name",))
-        found += [f"{kind} {row.name or id}" for row in rows]
+        if rows:
+            found[id] = f"{kind} {rows[0].name or id}"
     return found
 
 
@@ -46,8 +51,10 @@ def issues(services: Services) -> list[Issue]:
     """Return one health issue for each missing resource, and for each guest that the database has lost track of.
 
     This function opens its own transaction."""
-    lost, untracked = services.store.read(lambda: (titles(), _untracked()))
-    return [Issue("controller", f"no host has the data of {one}", REMEDY) for one in lost] + untracked
+    lost, untracked = services.store.read(lambda: (_titles_by_id(), _untracked()))
+    return [
+        Issue("controller", f"no host has the data of {one}", REMEDY, key=id) for id, one in lost.items()
+    ] + untracked
 
 
 def _untracked() -> list[Issue]:
@@ -56,7 +63,7 @@ def _untracked() -> list[Issue]:
         rows = InstanceRow.where("uuid = ? AND deleted_at IS NULL", copy.instance_uuid, names=("name",))
         if rows and outdated_servers.is_marked(copy.instance_uuid):
             what = f"the database does not use the copy of server {rows[0].name} that this host has"
-            found.append(Issue(copy.host, what, "run `nova0 store accept`"))
+            found.append(Issue(copy.host, what, "run `nova0 store accept`", key=f"copy {copy.instance_uuid}"))
     return found
 
 

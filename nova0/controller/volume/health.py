@@ -19,6 +19,7 @@ from nova0.controller.volume.tables import VolumeRow
 
 
 class _Pool(msgspec.Struct):
+    backend: str = ""
     trouble: str = ""
 
 
@@ -31,8 +32,8 @@ def failed_pools(services: Services) -> list[Issue]:
     found = []
     for host, pools in services.store.read(lambda: host_records.reported("pools")).items():
         with suppress(msgspec.MsgspecError):  # `nova0 doctor` names a host whose report cannot be read.
-            troubles = [one.trouble for one in msgspec.convert(pools, list[_Pool]) if one.trouble]
-            found += [Issue(host, trouble, FAILED_POOL_REMEDY) for trouble in troubles]
+            failed = [one for one in msgspec.convert(pools, list[_Pool]) if one.trouble]
+            found += [Issue(host, one.trouble, FAILED_POOL_REMEDY, key=one.backend) for one in failed]
     return found
 
 
@@ -45,7 +46,10 @@ def blocked_luns(services: Services) -> list[Issue]:
     )
     return [
         Issue(
-            host, f"may still write to the iSCSI volume {id}", f"start it, or power it off and run `nova0 fence {host}`"
+            host,
+            f"may still write to the iSCSI volume {id}",
+            f"start it, or power it off and run `nova0 fence {host}`",
+            key=id,
         )
         for id, host in blocked
         if not services.hosts.is_alive(host)
@@ -67,5 +71,5 @@ def _key_issues(state_dir: Path, samples: tuple[str, ...], period: object) -> li
     try:
         wrapping.verified(state_dir, list(samples))
     except wrapping.Locked as error:
-        return [Issue("controller", "encrypted volumes and secrets are locked", error.reason)]
+        return [Issue("controller", "encrypted volumes and secrets are locked", error.reason, key="locked")]
     return []

@@ -79,14 +79,14 @@ class SelfFencing:
 
     def troubles(self) -> list[Trouble]:
         remedy = "fix the cause, or set self_fence_s = 0"
-        found = [Trouble(what=one_line(f"the host can't fence itself: {self._failure}"), remedy=remedy)] * bool(
-            self._failure
-        )
+        found = [
+            Trouble(what=one_line(f"the host can't fence itself: {self._failure}"), remedy=remedy, key="cannot fence")
+        ] * bool(self._failure)
         for instance in (record.instance for record in self._guests.records.all()):
             if opts_in(instance.metadata, CONF.auto_evacuate) and not instance.root_outlives_host:
                 what = f"server {instance.name} is not evacuated automatically, because its disk is on local storage"
                 remedy = "migrate it to a host with shared_storage_path"
-                found.append(Trouble(what=one_line(what), remedy=remedy, server=instance.uuid))
+                found.append(Trouble(what=one_line(what), remedy=remedy, server=instance.uuid, key="not evacuated"))
         return found
 
     def _opting_in(self) -> set[str]:

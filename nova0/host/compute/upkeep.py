@@ -53,17 +53,26 @@ class Upkeep:
         """All that needs a person on this host."""
         found = [*self._guests.driver.troubles(), *self._guests.troubles()]
         remedy = "see log/host.log in the state directory; fix the cause, or run `nova0 down` and `nova0 up`"
-        found += [Trouble(what=one_line(what), remedy=remedy) for what in self._tasks.problems()]
+        found += [
+            Trouble(what=one_line(what), remedy=remedy, key=one_line(key))
+            for key, what in self._tasks.problems_by_key().items()
+        ]
         for uuid, lacks in self._broken.items():
             remedy = f"openstack server reboot --hard {uuid}"
-            found += [Trouble(what=self._about(uuid, lack), remedy=remedy, server=uuid) for lack in lacks]
+            found += [
+                Trouble(what=self._about(uuid, lack), remedy=remedy, server=uuid, key="incomplete") for lack in lacks
+            ]
         for uuid, address in self._addresses.silent().items():
             what = self._about(uuid, f"the guest is running but has not acquired its address {address}")
-            found.append(Trouble(what=what, remedy=f"check the console log: nova0 log {uuid}", server=uuid))
+            found.append(
+                Trouble(what=what, remedy=f"check the console log: nova0 log {uuid}", server=uuid, key="no address")
+            )
         for record in () if self._guests.driver.simulated else self._guests.records.all():
             found += sources.missing_devices(record.uuid, record.instance.shares if record.run else ())
-        for uuid, what in self._guests.volumes.local.failures():
-            found.append(Trouble(what=what, remedy="fix the cause, or stop the server", server=uuid))
+        for uuid, attachment, what in self._guests.volumes.local.failures():
+            found.append(
+                Trouble(what=what, remedy="fix the cause, or stop the server", server=uuid, key=f"release {attachment}")
+            )
         return found + self._unreachable_volumes()
 
     def _unreachable_volumes(self) -> list[Trouble]:
@@ -74,6 +83,7 @@ class Upkeep:
                 what=self._about(record.uuid, f"the host of its volume {volume.volume_id} is unreachable"),
                 remedy="disk requests wait until an administrator brings that host back",
                 server=record.uuid,
+                key=f"unreachable volume {volume.volume_id}",
             )
             for record in (self._guests.records.all() if attachments else ())
             for volume in record.instance.volumes

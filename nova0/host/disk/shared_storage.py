@@ -91,7 +91,11 @@ class SharedStorage:
 
     def troubles(self) -> list[Trouble]:
         remedy = f"mount it; if you replaced the storage on purpose, remove {self._remembered} and restart nova0"
-        return [Trouble(what=one_line(self._failure), remedy=one_line(remedy))] if self._failure else []
+        return (
+            [Trouble(what=one_line(self._failure), remedy=one_line(remedy), key="shared storage")]
+            if self._failure
+            else []
+        )
 
     def has(self, disk: str) -> bool:
         """Whether that disk, by its id, is of this storage."""

@@ -78,7 +78,9 @@ class Exposure(Feature, ExposureHostAPI):
         remedy = "free that port, or expose the server on another port; nova0 retries every 30 s"
         return [
             Trouble(
-                what=one_line(f"cannot expose port {one.host_port} for server {one.server_id}: {why}"), remedy=remedy
+                what=one_line(f"cannot expose port {one.host_port} for server {one.server_id}: {why}"),
+                remedy=remedy,
+                key=f"exposed port {one.host_port}",
             )
             for one, why in self._listeners.refused.items()
         ]

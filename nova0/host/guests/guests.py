@@ -212,6 +212,7 @@ class Guests:
                     what=f"{kept} guests that the database no longer places here are orphaned (not deleted "
                     "automatically)",
                     remedy=remedy,
+                    key="orphaned guests",
                 )
             )
         found += [
@@ -219,6 +220,7 @@ class Guests:
                 what=one_line(f"server {record.instance.name}: {START_PENDING}: {record.start_error}"),
                 remedy="fix the cause, and the host starts the server within a minute; or stop the server",
                 server=record.uuid,
+                key="start pending",
             )
             for record in self.records.all()
             if record.start_error

@@ -62,10 +62,10 @@ class LocalVolumes:
         """Forget the attempts for an attachment whose connection is renewed or closed."""
         self._attempts.pop(attachment_id, None)
 
-    def failures(self) -> list[tuple[str, str]]:
-        """Return the server and the error of each volume that a guest has failed to release."""
-        disks = self._disks.by_attachment.values()
-        return [(disk.state.server, disk.retries.failure) for disk in disks if disk.retries.failure]
+    def failures(self) -> list[tuple[str, str, str]]:
+        """Return the server, the attachment and the error of each volume that a guest has failed to release."""
+        disks = self._disks.by_attachment.items()
+        return [(disk.state.server, id, disk.retries.failure) for id, disk in disks if disk.retries.failure]
 
     def _open(self, uuid: str, attachment_id: str) -> None:
         attempts = self._attempts.get(attachment_id, 0)

@@ -151,7 +151,9 @@ class Networks:
         refused = self.metadata.refused if self.metadata is not None else {}
         remedy = "free that port on the host; nova0 retries every few seconds"
         return self.driver.troubles() + [
-            Trouble(what=f"network {network_id} has no metadata service: {why}", remedy=remedy)
+            Trouble(
+                what=f"network {network_id} has no metadata service: {why}", remedy=remedy, key=f"metadata {network_id}"
+            )
             for network_id, why in refused.items()
         ]
 

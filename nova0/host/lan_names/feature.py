@@ -41,7 +41,7 @@ class Announcer(Feature, LanNamesHostAPI):
 
     def troubles(self) -> list[Trouble]:
         remedy = "allow other programs to share UDP port 5353, or set lan_names = false on the controller"
-        return [Trouble(what=self._fault, remedy=remedy)] if self._fault else []
+        return [Trouble(what=self._fault, remedy=remedy, key="lan names")] if self._fault else []
 
     def lan_names_changed(self, hosts: tuple[str, ...]) -> None:
         if self.bus.host in hosts:

@@ -316,18 +316,24 @@ class LinuxNetworkDriver(Builder):
 
     def troubles(self) -> list[Trouble]:
         remedy = "fix the cause; nova0 retries every few seconds"
-        broken = [*(self._broken | self._routers.broken | self._vpns.broken).values()]
-        broken += [f"DNS zones on network {id}: {one.error}" for id, one in self._resolvers.items() if one.error]
+        broken = self._broken | self._routers.broken | self._vpns.broken
+        broken |= {
+            f"zones {id}": f"DNS zones on network {id}: {one.error}" for id, one in self._resolvers.items() if one.error
+        }
         physical = self._segments.troubles(self._seen) + self._leases.troubles()
         return (
             self._firewall_monitor.troubles()
             + physical
             + self._dns_troubles()
-            + [Trouble(what=one_line(f"automatic repair failed: {why}"), remedy=remedy) for why in broken]
+            + [
+                Trouble(what=one_line(f"automatic repair failed: {why}"), remedy=remedy, key=f"repair {id}")
+                for id, why in broken.items()
+            ]
             + [
                 Trouble(
                     what=f"the floating IP {ip} is in use by {mac}",
                     remedy="remove the address from that machine or from the allocation pool",
+                    key=f"floating IP {ip}",
                 )
                 for ip, mac in self._routers.taken().items()
             ]
@@ -338,7 +344,13 @@ class LinuxNetworkDriver(Builder):
         if any(self._upstream) or all(subnet.dns for subnet in subnets):
             return []
         what = f"guests cannot resolve public names, because this host's {host_dns.RESOLV_CONF} lists no name server"
-        return [Trouble(what=what, remedy="add one there, or run `openstack subnet set --dns-nameserver IP SUBNET`")]
+        return [
+            Trouble(
+                what=what,
+                remedy="add one there, or run `openstack subnet set --dns-nameserver IP SUBNET`",
+                key="no name server",
+            )
+        ]
 
     def loose(self) -> set[str]:
         taps = self._seen.devices

@@ -105,11 +105,18 @@ def missing_devices(uuid: str, shares: Iterable[Share]) -> list[Trouble]:
     for share in shares:
         if share.kind == USB and usb.find(share.source) is None:
             remedy = "plug it in, and unplug any identical device"
-            found.append(Trouble(what=f"the USB device of share {share.name} is missing", remedy=remedy, server=uuid))
+            found.append(
+                Trouble(
+                    what=f"the USB device of share {share.name} is missing",
+                    remedy=remedy,
+                    server=uuid,
+                    key=f"device {share.id}",
+                )
+            )
         elif share.kind == DEVICE:
             try:
                 _device_number(share)
             except DriverError as error:
                 what, _, remedy = error.message.partition(": ")
-                found.append(Trouble(what=what, remedy=remedy, server=uuid))
+                found.append(Trouble(what=what, remedy=remedy, server=uuid, key=f"device {share.id}"))
     return found

@@ -52,8 +52,8 @@ class ServedDriver(VolumeDriver):
         for serving in self._servings.values():
             serving.upkeep()
         remedy = "fix the cause; guests that use the volume wait until then"
-        failures = (serving.restarts.failure for serving in self._servings.values())
-        return [Trouble(what=what, remedy=remedy) for what in failures if what]
+        failures = {id: serving.restarts.failure for id, serving in self._servings.items()}
+        return [Trouble(what=what, remedy=remedy, key=f"export {id}") for id, what in failures.items() if what]
 
     def close(self) -> None:
         for serving in list(self._servings.values()):

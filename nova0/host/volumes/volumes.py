@@ -138,9 +138,17 @@ class Volumes:
         found = [trouble for some in self._troubles.values() for trouble in some]
         for backend in sorted({volume.backend for volume in self.held()} - set(self.drivers)):
             what = f"{self.machine.host} has volumes in the pool {backend}, which is not among its volume_backends"
-            found.append(Trouble(what=what, remedy="add the pool to volume_backends again, and restart nova0"))
-        for path in self.records.damaged.values():
-            found.append(Trouble(what=one_line(f"{path} can't be read"), remedy="restore it from a backup"))
+            found.append(
+                Trouble(
+                    what=what,
+                    remedy="add the pool to volume_backends again, and restart nova0",
+                    key=f"unknown pool {backend}",
+                )
+            )
+        for id, path in self.records.damaged.items():
+            found.append(
+                Trouble(what=one_line(f"{path} can't be read"), remedy="restore it from a backup", key=f"record {id}")
+            )
         return found
 
     def create(

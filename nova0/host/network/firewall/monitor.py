@@ -50,4 +50,4 @@ class FirewallMonitor:
 
     def troubles(self) -> list[Trouble]:
         remedy = f"run `nova0 doctor --fix` as root on {self._host}"
-        return [Trouble(what=describe(self._blocked), remedy=remedy)] if self._blocked else []
+        return [Trouble(what=describe(self._blocked), remedy=remedy, key="host firewall")] if self._blocked else []

@@ -82,7 +82,11 @@ class Leases:
     def troubles(self) -> list[Trouble]:
         remedy = "make the subnet cover the DHCP server's range, and keep its allocation pools outside that range"
         here = {port for its in self._ports.values() for port in its.values()}
-        return [Trouble(what=one_line(why), remedy=remedy) for port, why in self._refused.items() if port in here]
+        return [
+            Trouble(what=one_line(why), remedy=remedy, key=f"lease {port}")
+            for port, why in self._refused.items()
+            if port in here
+        ]
 
     def listen(self, view: NetworkView, seen: links.Seen) -> None:
         """On its wire as that is now, if its addresses are another's to give. Raises NetworkError."""

@@ -95,7 +95,9 @@ class Segments:
             del usable[DEFAULT_PHYSICAL_NETWORK]
         return Carries(
             physical_networks={name: seen.every[card].mtu for name, card in usable.items()},
-            unbridgeable={name: _trouble(one.reason, one.remedy) for name, one in (refused | failed).items() if one},
+            unbridgeable={
+                name: _trouble(name, one.reason, one.remedy) for name, one in (refused | failed).items() if one
+            },
             kernel_lacks=tuple(sorted(self.kernel_lacks - (set() if tunnels else {"vxlan"}))),
         )
 
@@ -103,9 +105,9 @@ class Segments:
         found = []
         for name, card in self.interfaces.items():
             if unusable := self._unusable(card, seen):
-                found.append(_trouble(f"physical network {name}: {unusable[0]}", unusable[1]))
+                found.append(_trouble(name, f"physical network {name}: {unusable[0]}", unusable[1]))
             elif cards.bridge_name(card) in seen.devices and (obstacle := self._obstacles.get(card)):
-                found.append(_trouble(f"physical network {name}: {obstacle.reason}", obstacle.remedy))
+                found.append(_trouble(name, f"physical network {name}: {obstacle.reason}", obstacle.remedy))
         return found
 
     def open(self, seen: links.Seen) -> bool:
@@ -276,5 +278,5 @@ class Segments:
         return None
 
 
-def _trouble(what: str, remedy: str) -> Trouble:
-    return Trouble(what=one_line(what), remedy=one_line(remedy))
+def _trouble(network: str, what: str, remedy: str) -> Trouble:
+    return Trouble(what=one_line(what), remedy=one_line(remedy), key=one_line(f"physical network {network}"))

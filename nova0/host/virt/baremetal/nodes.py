@@ -70,11 +70,15 @@ class Nodes:
         for name, node in self._nodes.items():
             if node.state is NodeState.QUARANTINED:
                 what = f"node {name} is quarantined because its wipe failed: {node.wipe_error}"
-                found.append(Trouble(what=what, remedy=f"fix the cause, then run `nova0 node wipe {name}`"))
+                found.append(
+                    Trouble(
+                        what=what, remedy=f"fix the cause, then run `nova0 node wipe {name}`", key=f"quarantined {name}"
+                    )
+                )
             elif name in self._unreachable:
                 what = f"the power state of node {name} is unknown: {self._unreachable[name]}"
                 remedy = f"check the connection, or update its address and credentials with `nova0 node add {name}`"
-                found.append(Trouble(what=what, remedy=remedy, server=node.server or ""))
+                found.append(Trouble(what=what, remedy=remedy, server=node.server or "", key=f"power state {name}"))
         return found
 
     # The administrator's commands

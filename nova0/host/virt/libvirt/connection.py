@@ -190,7 +190,7 @@ class Connection:
         if self._conn is not None or not self._refused:
             return []
         what = "libvirtd is not responding: servers keep running, but cannot be started, stopped or monitored"
-        return [Trouble(what=what, remedy=one_line(self._refused))]
+        return [Trouble(what=what, remedy=one_line(self._refused), key="libvirtd")]
 
     def check(self) -> None:
         """Look whether there is a libvirtd, or one of ours could be started. Raises DriverError."""

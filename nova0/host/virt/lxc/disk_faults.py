@@ -102,7 +102,12 @@ class DiskFaults:
 
     def troubles(self) -> list[Trouble]:
         paused = [
-            Trouble(what=_issue(self._driver.directory, uuid, cause), remedy=_remedy(cause), server=uuid)
+            Trouble(
+                what=_issue(self._driver.directory, uuid, cause),
+                remedy=_remedy(cause),
+                server=uuid,
+                key=one_line(f"disk waits {cause}"),
+            )
             for uuid, cause in self._causes.items()
         ]
         return paused + [
@@ -111,6 +116,7 @@ class DiskFaults:
                 remedy=f"fix the cause in the host's kernel log, and run `nova0 restart {uuid}` to repair it; recent "
                 "writes may be lost",
                 server=uuid,
+                key=one_line(f"file system {path}"),
             )
             for uuid, paths in self._failed.items()
             for path in paths

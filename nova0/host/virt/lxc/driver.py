@@ -364,7 +364,7 @@ class LxcDriver(ContainerControl):
     def troubles(self) -> list[Trouble]:
         since = time.time() - OOM_ISSUE_S
         return [*super().troubles(), *self.disk_faults.troubles(), *self._shares.troubles()] + [
-            Trouble(what=f"container {uuid} ran {out_of_memory.WHAT}", remedy=remedy, server=uuid)
+            Trouble(what=f"container {uuid} ran {out_of_memory.WHAT}", remedy=remedy, server=uuid, key="out of memory")
             for uuid, guest in self._guests.items()
             if (remedy := out_of_memory.remedy_if_recent(guest.directory, since))
         ]

@@ -72,11 +72,11 @@ def _faults_of(guest: Guest) -> list[Trouble]:
     script, restart, found = counters.script_of(guest), f"run `nova0 restart {guest.uuid}`", []
     if _has_lost_guard(guest):
         what = f"the guard of the shares of container {guest.uuid} has exited, so mount and some chmod calls fail"
-        found.append(Trouble(what=what, remedy=restart, server=guest.uuid))
+        found.append(Trouble(what=what, remedy=restart, server=guest.uuid, key="guard"))
     if not _bindfs_answers(f"/proc/{script}/root{directory_mounts.SERVED}"):
         what = f"a shared directory of container {guest.uuid} does not answer, because bindfs has exited or hangs"
         remedy = f"check that the host can read the directory, and {restart}"
-        found.append(Trouble(what=what, remedy=remedy, server=guest.uuid))
+        found.append(Trouble(what=what, remedy=remedy, server=guest.uuid, key="bindfs"))
     return found if found and counters.script_of(guest) == script else []
 
 

@@ -157,7 +157,10 @@ class SupervisedDriver(Driver):
 
     def troubles(self) -> list[Trouble]:
         remedy = "stop that guest's processes, move its directory away, and restart nova0"
-        return [Trouble(what=f"the guest definition {path} is damaged", remedy=remedy) for path in self._unreadable]
+        return [
+            Trouble(what=f"the guest definition {path} is damaged", remedy=remedy, key=f"definition {path.parent.name}")
+            for path in self._unreadable
+        ]
 
     def define(self, instance: Instance, disks: GuestDisks) -> None:
         with self.step(f"defining {instance.domain_name}"):

@@ -110,7 +110,7 @@ class VMwareDriver(Driver):
 
     def troubles(self) -> list[Trouble]:
         remedy = "restore the connection to vCenter; the servers are not affected"
-        return [Trouble(what=self._poll_failure, remedy=remedy)] if self._poll_failure else []
+        return [Trouble(what=self._poll_failure, remedy=remedy, key="vCenter")] if self._poll_failure else []
 
     def find(self, uuid: str) -> Found | None:
         with self._session.step(f"looking up server {uuid}"):
