@@ -57,4 +57,5 @@ def _run(function: Callable[..., T], *arguments: Any) -> T:
     try:
         return offload(function, *arguments)
     except OSError as error:
-        raise (NoSpace if error.errno in (errno.ENOSPC, errno.EDQUOT) else DriverError)(str(error)) from None
+        kind = NoSpace if error.errno in (errno.ENOSPC, errno.EDQUOT) else DriverError
+        raise kind(str(error), errno=error.errno) from None

@@ -13,23 +13,31 @@ from tests.waiting import wait_until
 
 # It runs as a process, so that it works with and without gevent's patches. The file `status` sets its answer.
 _WEBHOOK = """
-import http.server, json, pathlib, sys, time
+import http.server, json, pathlib, ssl, sys, time
 folder = pathlib.Path(sys.argv[2])
 class Handler(http.server.BaseHTTPRequestHandler):
     def answer(self):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
         while (status := (folder / "status").read_text()) in ("hang", ""):
             time.sleep(0.05)
+        status, _, word = status.partition(" ")
+        status, reply = status if word in body else "200", (folder / "body").read_bytes()
+        if len(json.loads(body or "{}").get("message", "").encode()) > 4096:  # This is the default limit of ntfy.
+            status = "400"
         with (folder / "requests").open("a") as file:
             seen = {"method": self.command, "path": self.path, "headers": dict(self.headers), "body": body}
             file.write(json.dumps(seen | {"status": int(status)}) + "\\n")
         self.send_response(int(status))
         self.send_header("Location", "/elsewhere")
-        self.send_header("Content-Length", "2")
+        self.send_header("Content-Length", str(len(reply)))
         self.end_headers()
-        self.wfile.write(b"{}")
+        self.wfile.write(reply)
     do_GET = do_POST = do_PUT = answer
 server = http.server.ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Handler)
+if sys.argv[3:]:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(sys.argv[3], pathlib.Path(sys.argv[3]).with_name("key.pem"))
+    server.socket = context.wrap_socket(server.socket, server_side=True)
 print("ready", flush=True)
 server.serve_forever()
 """
@@ -37,7 +45,15 @@ _SMTP = """
 import sys, time
 from aiosmtpd.controller import Controller
 from aiosmtpd.handlers import Mailbox
-Controller(Mailbox(sys.argv[2] + "/mail"), hostname="127.0.0.1", port=int(sys.argv[1]), ready_timeout=60).start()
+class Handler(Mailbox):
+    async def handle_RCPT(self, server, session, envelope, address, options):
+        if address.startswith("gone@"):
+            with open(sys.argv[2] + "/refusals", "a") as file:
+                file.write("x")
+            return "550 no such user"
+        envelope.rcpt_tos.append(address)
+        return "250 OK"
+Controller(Handler(sys.argv[2] + "/mail"), hostname="127.0.0.1", port=int(sys.argv[1]), ready_timeout=60).start()
 print("ready", flush=True)
 time.sleep(86400)
 """
@@ -79,6 +95,10 @@ class Webhook:
     def answer(self, status):
         (self.folder / "status").write_text(str(status))
 
+    def refuse(self, word, status):
+        """Answer with this status only if a request contains the word."""
+        self.answer(f"{status} {word}")
+
     def requests(self):
         lines = (self.folder / "requests").read_text().split("\n")[:-1]
         return [json.loads(line) for line in lines]
@@ -97,15 +117,19 @@ class Smtp:
         self.folder = folder
         self.url = f"mailto://127.0.0.1:{port}?from=cloud@example.org&to=owner@example.org"
 
+    def refusals(self):
+        """Return how often it has refused an address that begins with gone@."""
+        return path.stat().st_size if (path := self.folder / "refusals").exists() else 0
+
     def messages(self):
         paths = sorted((self.folder / "mail/new").iterdir(), key=lambda path: path.stat().st_mtime_ns)
         return [email.message_from_bytes(path.read_bytes(), policy=email.policy.default) for path in paths]
 
 
 @contextmanager
-def _serving(code, folder, inside):
+def _serving(code, folder, inside, *arguments):
     folder.mkdir()
-    command = [*inside, sys.executable, "-c", code, str(port := free_port()), str(folder)]
+    command = [*inside, sys.executable, "-c", code, str(port := free_port()), str(folder), *arguments]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
         try:
             assert process.stdout.readline() == b"ready\n"
@@ -115,9 +139,10 @@ def _serving(code, folder, inside):
 
 
 @contextmanager
-def webhook(folder, inside=()):
-    with _serving(_WEBHOOK, folder, inside) as port:
+def webhook(folder, inside=(), certificate=None):
+    with _serving(_WEBHOOK, folder, inside, *filter(None, [certificate])) as port:
         (folder / "requests").touch()
+        (folder / "body").write_text("{}")
         (made := Webhook(folder, port)).answer(200)
         yield made
 

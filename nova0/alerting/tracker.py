@@ -44,9 +44,11 @@ class Tracker:
         message = self._announce(now, expected)
         return self._summary() != before, message
 
-    def _summary(self) -> dict[str, tuple[bool, bool, int]]:
+    def _summary(self) -> dict[str, tuple[bool, bool, int, str]]:
         """Leave out the texts, which can contain a figure that changes at each poll."""
-        return {id: (one.is_present, one.is_announced, one.appearances) for id, one in self.records.items()}
+        return {
+            id: (one.is_present, one.is_announced, one.appearances, one.item.key) for id, one in self.records.items()
+        }
 
     def _note_present(self, item: Item, now: float, *, is_expected: bool) -> None:
         record = self.records.get(item.id)
@@ -80,7 +82,7 @@ class Tracker:
                 waits[id] = MAX_WAIT_S if flaps else age_s  # It may never last long enough.
         if not waits or max(waits.values()) < (SETTLE_S if min(waits.values()) else MAX_WAIT_S):
             return None
-        changed = [self.records[id] for id in waits]
+        changed = _by_urgency(self.records[id] for id in waits)
         for record in changed:
             record.is_announced = record.is_present
         return Message(
@@ -90,8 +92,20 @@ class Tracker:
 
     def announced(self) -> Message | None:
         """Return a message with all open issues, for a destination that is new."""
-        began = tuple(replace(_shown(one), until=None) for one in self.records.values() if one.is_announced)
+        began = tuple(
+            replace(_shown(one), until=None) for one in _by_urgency(self.records.values()) if one.is_announced
+        )
         return Message(began=began) if began else None
+
+    def reminder(self) -> Message | None:
+        """Return a reminder of the announced issues that are still present."""
+        began = tuple(_shown(one) for one in _by_urgency(self.records.values()) if one.is_announced and one.is_present)
+        return Message(began=began, is_reminder=True) if began else None
+
+
+def _by_urgency(records: Iterable[Record]) -> list[Record]:
+    """Put dead machines first, because a title names only one issue, and a short text only a few."""
+    return sorted(records, key=lambda one: one.item.check not in ("controller", "liveness"))
 
 
 def _shown(record: Record) -> Item:

@@ -11,6 +11,7 @@ from nova0.objects.schedule import TIME_PATTERN, Schedule
 
 MAX_KEPT = 1000
 KEEP_ALL_HOURS = 48
+ABORTED = "aborted"  # This is the key of the fault of a job that has not reached its items.
 Kept = Annotated[int, Meta(ge=0, le=MAX_KEPT)]
 JobKind = Literal["backup", "test", "restore"]
 TestResult = Literal["passed", "failed", "not tested"]
@@ -94,6 +95,21 @@ class ServerTest(Struct, frozen=True, kw_only=True):
     detail: str
 
 
+class Fault(Struct, frozen=True):
+    """A part of a job that has failed. `effect` completes the title of its alert."""
+
+    effect: str
+    error: str
+
+
+class Unproven(Struct, frozen=True, kw_only=True):
+    """A server whose last test has neither passed nor failed."""
+
+    detail: str
+    since: float = 0.0  # The first test without a pass started at this time.
+    has_passed: bool = False  # The test before that one had passed.
+
+
 class Report(Struct, kw_only=True):
     """The outcome of a job, which has failed if there are `errors`."""
 
@@ -101,6 +117,23 @@ class Report(Struct, kw_only=True):
     errors: list[str] = []
     notes: list[str] = []
     backup: str = ""  # The job has written this backup.
+    faults: dict[str, Fault] = {}  # Each is a health issue with this key. Reports of release 0.4.0 have none.
+    passed: list[str] = []  # These servers have passed the test.
+    unproven: dict[str, Unproven] = {}
+
+    def fail(self, key: str, effect: str, error: str) -> None:
+        self.errors.append(error)
+        self.faults.setdefault(key, Fault(effect, error))
+
+    def abort(self, kind: JobKind, error: str) -> None:
+        """Record the error that has ended a job early."""
+        self.errors.insert(0, error)
+        if kind != "backup":
+            self.faults[ABORTED] = Fault("the test did not finish", error)
+        elif self.backup:
+            self.faults["prune"] = Fault("old backups were not pruned", error)
+        else:
+            self.faults[ABORTED] = Fault("nothing was saved", error)
 
 
 class Update(Struct, frozen=True, kw_only=True):

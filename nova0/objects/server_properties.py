@@ -1,4 +1,4 @@
-"""Reads the server properties that control the start order and the mount points of a container's volumes."""
+"""Reads the server properties that control the start order, the boot test and the mount points of volumes."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ START_ORDER, START_DELAY = "nova0:start_order", "nova0:start_delay"
 MOUNT = "nova0:mount:"  # The tag of a volume's attachment follows, which a copy or a swap of the volume keeps.
 NO_COPY = "nova0:nocopy:"  # The tag follows here too. With "true", a blank volume does not get the image's files.
 MOUNT_PATH = "nova0:mount_path"  # The Compute API shows the stored path of an attachment under this key.
+BOOT_TEST = "nova0:boot_test"  # With "optional", a server that never passes the test of its backups is no health issue.
 MAX_START_ORDER, MAX_START_DELAY_S = 9999, 300
 _READ_ONLY = "the mount option ro is only for shares: omit it, or first run `openstack volume set --read-only VOLUME`"
 _LIMITS = {START_ORDER: MAX_START_ORDER, START_DELAY: MAX_START_DELAY_S}
@@ -38,3 +39,5 @@ def check(metadata: dict[str, str]) -> None:
             raise ValueError(f"{key} must be an absolute path such as /srv/data")
         if key.startswith(NO_COPY) and value not in ("true", "false"):
             raise ValueError(f"{key} must be true or false")
+        if key == BOOT_TEST and value not in ("required", "optional"):
+            raise ValueError(f"{key} must be required or optional")

@@ -44,10 +44,10 @@ def require(what: str, *needs: Need) -> None:
     for device, place in places.items():
         usage = shutil.disk_usage(place)
         if usage.free < sums[device] + (reserve := reserve_of(usage.total)):
-            needed = f"{_amount(sums[device])} and a reserve" if sums[device] else "a reserve"
+            needed = f"{amount(sums[device])} and a reserve" if sums[device] else "a reserve"
             raise NotEnoughSpace(
-                f"there is not enough space for {what}: it needs {needed} of {_amount(reserve)} in {place}, but only "
-                f"{_amount(usage.free)} are free"
+                f"there is not enough space for {what}: it needs {needed} of {amount(reserve)} in {place}, but only "
+                f"{amount(usage.free)} are free"
             )
 
 
@@ -78,5 +78,6 @@ def need_of_clone(source: Path) -> Need:
     return source, 0
 
 
-def _amount(count: int) -> str:
+def amount(count: int) -> str:
+    """Return a number of bytes in MiB or GiB."""
     return f"{count / 2**30:.1f} GiB" if count >= 10 << 30 else f"{count / 2**20:.0f} MiB"

@@ -162,7 +162,7 @@ def run_everything(cli: Scenario) -> None:
     _with_stand_ins(cli)
     cli.json(f"alert add http://127.0.0.1:{free_port()}/")
     cli.json("alert test", codes=(1,))
-    cli.each("alert list\nalert show webhook\nalert mute\nalert rm webhook")
+    cli.each("alert list\nalert show webhook\nalert mute\nalert set webhook --reminders off\nalert rm webhook")
     _mesh(cli)
     _loss_of_a_host(cli, second)
     cli.each("mesh rotate --root-key state/mesh/root.key --yes\nnode rekey")

@@ -1,11 +1,13 @@
 """Real processes with simulated guests send alerts to a webhook and an SMTP server, after shortened waits."""
 
 import json
+import shutil
 import signal
 import sqlite3
 import subprocess
 import sys
-from contextlib import closing
+import urllib.request
+from contextlib import closing, contextmanager
 
 import pytest
 
@@ -13,6 +15,7 @@ from tests import alert_receivers
 from tests.faults.lab import boot, tracebacks
 from tests.faults.test_controllers import Lab, leader_among
 from tests.machine import FakeMachine
+from tests.ports import free_port
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.once
@@ -93,7 +96,7 @@ def test_a_dead_host_is_one_message_that_survives_a_crash_of_the_controller(lab,
         assert "lab2: the host is down, with 3 servers" in smtp.messages()[0]["Subject"]
         assert cloud.get("nova0", "/health-issues")["health_issues"][0]["since"]
         assert "the host is down, with 3 servers and 0 volumes (since " in first.run("doctor", "--fake").stdout
-        wait_until(lambda: "alerts cannot be delivered" in smtp.messages()[-1]["Subject"])
+        wait_until(lambda: "Alerts do not reach the destination webhook" in smtp.messages()[-1]["Subject"])
         assert_reported(first, "alerts", "HTTP status 503")
 
         first.kill()
@@ -103,9 +106,58 @@ def test_a_dead_host_is_one_message_that_survives_a_crash_of_the_controller(lab,
         assert summary(webhook.wait_for(3)) == ["ended alerts alert destination webhook"]
         second.run("up", "--daemon")
         assert summary(webhook.wait_for(4)) == ["ended liveness lab2"]
-        wait_until(lambda: "resolved: lab2: the host is down" in smtp.messages()[-1]["Subject"])
+        wait_until(lambda: smtp.messages()[-1]["Subject"].startswith("Resolved: "))
     assert len(webhook.messages()) == 4
     assert not tracebacks(lab)
+
+
+@contextmanager
+def ntfy(folder):
+    """Yield the URL of a topic and a function that lists its texts. Without the real program, a mock has its limit."""
+    if not (program := shutil.which("ntfy")):
+        with alert_receivers.webhook(folder) as mock:
+            yield f"ntfy://{mock.address}/lab", lambda: [one["message"] for one in mock.messages()]
+        return
+
+    def texts():
+        with urllib.request.urlopen(f"http://{address}/lab/json?poll=1") as lines:
+            return [json.loads(line)["message"] for line in lines]
+
+    address = f"127.0.0.1:{free_port()}"
+    with subprocess.Popen([program, "serve", "--listen-http", address], stderr=subprocess.PIPE) as server:
+        try:
+            assert b"Listening" in server.stderr.readline()
+            yield f"ntfy://{address}/lab", texts
+        finally:
+            server.kill()
+
+
+def test_fifty_failed_backups_and_then_a_dead_host_arrive_once_each(lab, webhook, tmp_path):
+    def reported(side):
+        return [one["check"] for message in webhook.messages() for one in message[side]]
+
+    first, second = lab
+    admin, demo = first.cloud(), first.cloud("nova0")
+    unlimited = {"quota_set": {"instances": -1, "cores": -1, "ram": -1}}
+    admin.ask("PUT", "compute", f"/os-quota-sets/{demo.project_id}", json=unlimited)
+    for number in range(50):
+        demo.ask("PUT", "compute", f"/servers/{boot(demo, f'web{number}')}/tags/nightly")
+    with ntfy(tmp_path / "ntfy") as (url, texts), alert_receivers.smtp(tmp_path / "smtp") as smtp:
+        first.run("alert", "add", url)
+        first.run("alert", "add", smtp.url, "--reminders", "off")
+        assert [destination(first, name)["reminders"] for name in ("ntfy", "email")] == [True, False]
+        assert "gets a daily reminder" in first.run("alert", "set", "email", "--reminders", "on").stdout
+        first.run("image", "quota", "demo", "--count", "0", OS_CLOUD="nova0-admin")
+        first.run("backup-plan", "add", "--tag", "nightly")
+        wait_until(lambda: len(reported("began")) == 50, webhook.messages, timeout_s=120)
+        second.kill()
+        wait_until(lambda: "liveness" in reported("began"))
+        count = len(webhook.messages())
+        wait_until(lambda: (len(texts()), len(smtp.messages())) == (count, count), texts)
+        for bodies in (texts(), [one.get_body().get_content() for one in smtp.messages()]):
+            assert "the backup of server" in bodies[0] and any("more: see `nova0 doctor`" in one for one in bodies)
+            assert ["the host is down" in one for one in bodies] == [False] * (count - 1) + [True]
+    assert len(reported("began")) == 51 and not reported("ended")
 
 
 def test_a_failing_plan_task_or_database_is_one_message_and_one_more_when_it_ends(lab, webhook):

@@ -35,3 +35,10 @@ def test_one_issue_stands_for_those_beyond_the_limit(poll, monkeypatch):
     many = [Issue(f"host{number}", "it fails", "fix it") for number in range(monitor.MAX_PER_CHECK + 50)]
     monkeypatch.setattr(issues, "find", lambda _: {"tasks": many})
     assert poll() == ["it fails"] * monitor.MAX_PER_CHECK + ["more issues: 50"]
+
+
+def test_a_check_that_fails_resolves_none_of_its_issues(world, poll, monkeypatch):
+    for issue in (Issue("lab2", "it is full", "", key="full"), Issue("controller", "bug", "", key=issues.CHECK_FAILED)):
+        monkeypatch.setattr(issues, "find", lambda _, issue=issue: {"disk_space": [issue]})
+        poll()
+    assert [one.is_present for one in world.store.read(issues.records).values()] == [True, True]

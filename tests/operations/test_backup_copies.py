@@ -3,6 +3,7 @@
 import base64
 import json
 import shutil
+from functools import partial
 from types import SimpleNamespace
 
 import gevent
@@ -22,9 +23,10 @@ from nova0.controller.recovery import copies, copy_rows
 from nova0.controller.recovery.operations import boot_test as workflow
 from nova0.controller.recovery.operations import restore_copy
 from nova0.host.virt.fake import FakeDriver
+from nova0.host.volumes.volumes import Volumes
 from nova0.objects import oci
 from nova0.objects.backup_copy import TEST_PROJECT
-from nova0.objects.errors import DriverError
+from nova0.objects.errors import DriverError, ImageUnusable, NoSpace, VolumeError
 from nova0.system import free_space
 from tests.operations import checker
 from tests.operations.client import HOST
@@ -208,26 +210,33 @@ def test_the_copy_of_a_boot_test_is_isolated_and_unnoticed(world, backups, conso
 
 
 def test_obstacles_are_not_tested_and_damage_fails(world, backups, monkeypatch):
-    def refuse(*_):
-        raise DriverError("the guest exited at once: secret")
+    def refuse(error, *_):
+        raise error("the guest exited at once: secret")
 
-    def not_tested(words):
+    def has_result(result, words):
         outcome = outcome_of(world, backups, server)
-        assert outcome.result == "not tested" and words in outcome.detail and "secret" not in outcome.detail
+        assert outcome.result == result and words in outcome.detail and "secret" not in outcome.detail
         assert everything(world) == before
 
     server = world.boot()
     attach(world, server, world.new_volume())
     manifest, before = back_up(world, backups), everything(world)
+    not_tested = partial(has_result, "not tested")
     not_tested("only simulates its guests")
     with staging_area.reserved(world.controller_dir):
         not_tested("another restore is running")
     with monkeypatch.context() as patch:
         patch.setattr(free_space, "reserve_of", lambda total: total)
         not_tested("iB are free")
-    with monkeypatch.context() as patch:
-        patch.setattr(FakeDriver, "start", refuse)
-        not_tested("could not be restored and started")
+    for method, error, words in (
+        ((FakeDriver, "start"), DriverError, "the guest did not start"),
+        ((FakeDriver, "define"), ImageUnusable, "could not restore the disks"),
+        ((Volumes, "take_copy"), VolumeError, "could not restore the disks"),
+        ((FakeDriver, "start"), NoSpace, None),
+    ):
+        with monkeypatch.context() as patch:
+            patch.setattr(*method, partial(refuse, error))
+            has_result(*(("failed", words) if words else ("not tested", "could not be restored and started")))
     world.only()
     not_tested("no host has capacity")
     backups.storage.write(block_name(manifest.servers[server].disks["vda"].blocks[0]), b"flipped")

@@ -167,10 +167,12 @@ def test_the_disks_of_the_controller_of_hosts_and_of_pools_are_issues_for_admini
         listed = world.request("GET", "/nova0/v1/health-issues").json()["health_issues"]
         return sorted((one["host"], one["what"]) for one in listed)
 
-    def set_free(free_gb):
+    def set_free(free_gb, **more):
         row = world.store.read(lambda: HostRow.known("host", "lab2"))
-        pool = row.state["pools"][0] | {"backend": "p", "total_gb": 100, "free_gb": free_gb}
-        world.store.write(lambda: HostRow.change({"host": "lab2"}, state=row.state | {"pools": [pool]}))
+        pool = (
+            row.state["pools"][0] | {"backend": "p", "total_gb": 100, "free_gb": free_gb, "on_state_disk": False} | more
+        )
+        world.store.write(lambda: HostRow.change({"host": "lab2"}, state=row.state | {"pools": [pool], "disk_gb": 100}))
 
     def counters(driver):
         return GuestCounters(file_systems=(FileSystem("/s", 95 if driver.host == "lab1" else 5, 100),))
@@ -187,4 +189,7 @@ def test_the_disks_of_the_controller_of_hosts_and_of_pools_are_issues_for_admini
     assert found() == [pool]
     set_free(16)
     assert found() == []
+    for on_state_disk, expected in ((False, [pool]), (None, [pool]), (True, [])):  # Both disks have the same size.
+        set_free(1, driver="file", on_state_disk=on_state_disk)
+        assert found() == expected
     world.machines["lab2"].resources.report()

@@ -30,7 +30,7 @@ def boot_test(
 ) -> Outcome:
     """Boot a copy of a server from a backup, and wait up to `timeout_s` for a sign of life.
 
-    Damaged data fails the test. Any other obstacle is returned as "not tested" instead of being raised.
+    Damaged or unusable data fails the test. Any other obstacle is returned as "not tested" instead of being raised.
     """
     try:
         manifest = repository.manifest(backup)

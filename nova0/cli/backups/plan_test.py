@@ -18,7 +18,7 @@ from nova0.cli.store import access
 from nova0.controller.db.migrations import runner
 from nova0.controller.db.transfer import copying
 from nova0.controller.recovery import archive
-from nova0.objects.backup_plan import Report, ServerTest
+from nova0.objects.backup_plan import Report, ServerTest, Unproven
 
 
 def run(
@@ -26,19 +26,24 @@ def run(
 ) -> Iterator[ServerTest]:
     """Yield the result of each server, and fill in the report."""
     names = repository.up_to(None)
-    report.errors += maintenance.verify(repository, progress)
+    for error in maintenance.verify(repository, progress):
+        report.fail("damage", "the repository is damaged", error)
     manifest, results = repository.manifest(names[0]), Counter[str]()
     progress.stage("database")
     try:
         _open_database(repository, manifest, state_path)
     except Failure as error:
-        report.errors.append(f"{names[0]}: the database cannot be opened: {error}")
+        report.fail("database", "the database cannot be opened", f"{names[0]}: the database cannot be opened: {error}")
     for item in (one for one in manifest.items() if one.kind == "server"):
         outcome = boot_test(client, repository, state_path, progress, names[0], item.id)
         results[outcome.result] += 1
         if outcome.result == "failed":
-            report.errors.append(f"{title(item)} does not start from backup {names[0]}: {outcome.detail}")
-        elif outcome.result != "passed":
+            effect = f"{title(item)} does not start"
+            report.fail(item.id, effect, f"{effect} from backup {names[0]}: {outcome.detail}")
+        elif outcome.result == "passed":
+            report.passed.append(item.id)
+        else:
+            report.unproven[item.id] = Unproven(detail=outcome.detail)
             report.notes.append(f"{title(item)} was not tested: {outcome.detail}")
         yield ServerTest(backup=names[0], server_id=item.id, result=outcome.result, detail=outcome.detail)
     servers = ", ".join(f"{results[name]} {name}" for name in ("passed", "failed", "not tested"))

@@ -137,7 +137,12 @@ class HostStorage(RemoteStorage):
             with self._lock:
                 return self._client.ask(f"backups.{method}", host=self._host, root=self._root, **arguments)
         except (MeshError, Failure) as error:
-            # A host of any release sends its OSError as text.
-            found = re.search(r"\[Errno ([0-9]{1,4})]", error.message) if isinstance(error, DriverError) else None
-            is_full, number = isinstance(error, NoSpace), int(found[1]) if found else None
+            is_full, number = isinstance(error, NoSpace), _errno(error) if isinstance(error, DriverError) else None
             raise DestinationError(f"{self}: {error.message}", is_full=is_full, number=number) from None
+
+
+def _errno(error: DriverError) -> int | None:
+    """Return the number of a host's OSError. Hosts of release 0.4.0 have it only in their message."""
+    if "errno" in error.data:
+        return number if isinstance(number := error.data["errno"], int) else None
+    return int(found[1]) if (found := re.search(r"\[Errno ([0-9]{1,4})]", error.message)) else None

@@ -22,7 +22,7 @@ from nova0.cli.backups.restoring import DiskRestore
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress, counted
 from nova0.mesh.errors import MeshError
-from nova0.objects.backup_plan import Order, Point, Report, Restore, Update
+from nova0.objects.backup_plan import Fault, Order, Point, Report, Restore, Update
 from nova0.objects.fields import one_line
 
 STAGE_INTERVAL_S = 1.0
@@ -74,7 +74,8 @@ class Job:
         order, report = self._order, self._report
         result = saving.save(self._client, self._repository, self._state_path, self._output, images=True)
         report.backup, report.summary, report.notes = result["name"], saving.describe(result), result["notes"]
-        report.errors += [f"not saved: {line}" for line in result["failed"]]
+        for id, line in self._repository.manifest(report.backup).failed.items() if result["failed"] else ():
+            report.fail(id, f"{line.partition(': ')[0]} was not saved", f"not saved: {line}")
         if not order.trusts_clock:
             report.notes.append("nothing was pruned, because the clock may be wrong: see `nova0 doctor`")
             return
@@ -138,11 +139,12 @@ def main() -> NoReturn:
         config.load(order.config_files, {"state_path": order.state_dir})
         Job(order, output, report).run()
     except (Failure, MeshError, OSError) as error:
-        report.errors.insert(0, str(error))
+        report.abort(order.kind, str(error))
     except Exception as error:  # noqa: BLE001 - The job must report its failure.
         traceback.print_exc()
-        report.errors.insert(0, f"{type(error).__name__}: this is a bug in nova0, see the controller's log")
+        report.abort(order.kind, f"{type(error).__name__}: this is a bug in nova0, see the controller's log")
     report.errors, report.notes = _clean(report.errors), _clean(report.notes)
+    report.faults = {key: Fault(*_clean([one.effect, one.error])) for key, one in report.faults.items()}
     with suppress(BrokenPipeError):
         output.send(Update(report=report))
     os._exit(0)

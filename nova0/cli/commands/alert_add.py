@@ -1,7 +1,8 @@
 """Add a destination that is notified when a health issue begins and when it ends.
 
-An http or https URL gets a JSON POST. Any other URL is one of Apprise, such as mailtos://, ntfy://, gotify://,
-matrixs://, tgram:// or slack://. The URL is a secret and is never shown again. See docs/how-to/alerts.md.
+An http or https URL gets a JSON POST, unless it belongs to Discord, Google Chat or ntfy.sh. Any other URL is one of
+Apprise, such as mailtos://, ntfy://, gotify://, matrixs://, tgram:// or slack://. The URL is a secret and is never
+shown again. See docs/how-to/alerts.md.
 
 Example:
     $ nova0 alert add ntfys://ntfy.example.org/lab
@@ -33,6 +34,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
         metavar="DURATION",
         help=f"interval of the heartbeat, from 10s to 1d; it implies --heartbeat (default: {DEFAULT_HEARTBEAT_S}s)",
     )
+    parser.add_argument("--reminders", choices=("on", "off"), help="repeat the open issues once a day (default: on)")
 
 
 def run(args: argparse.Namespace) -> Result:
@@ -43,6 +45,7 @@ def run(args: argparse.Namespace) -> Result:
         "url": _read_url() if args.url == "-" else args.url,
         "name": args.name,
         "heartbeat_s": args.every or (DEFAULT_HEARTBEAT_S if args.heartbeat else None),
+        "reminders": args.reminders and args.reminders == "on",
     }
     body = {"alert_destination": {key: value for key, value in values.items() if value is not None}}
     added = admin.ask("POST", "nova0", alerts.PATH, json=body, within_s=alerts.TIMEOUT_S).json()["alert_destination"]

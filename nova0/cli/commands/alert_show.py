@@ -22,6 +22,7 @@ def run(args: argparse.Namespace) -> Result:
     fields = [
         *((key, found[key]) for key in ("name", "id", "url")),
         ("sends", alerts.kind(found)),
+        ("daily reminder", "on" if found.get("reminders") else "off"),
         ("status", alerts.status(found)),
         ("error", found["error"]),
         ("queued messages", found["queued"]),

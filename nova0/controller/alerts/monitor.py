@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Mapping
 from contextlib import suppress
 
 import gevent
@@ -11,6 +12,7 @@ import msgspec
 from nova0.alerting import alerter
 from nova0.alerting.alerter import Alerter, Destination, State
 from nova0.alerting.message import Item
+from nova0.alerting.tracker import Record
 from nova0.controller.alerts import service
 from nova0.controller.db.operation_tables import FactRow
 from nova0.controller.db.store import StoreUnavailable
@@ -52,10 +54,13 @@ class Monitor:
         found: list[Item] | None
         try:
             self._destinations = self._read_destinations()
-            found, expected = self._find()
+            found, expected = self._find(self._alerter)
         except StoreUnavailable:
             known = [one for one in self._alerter.issues if one.check != "database"]
-            found, expected = [*_items("database", tasks.database(self._services)), *known], set()
+            found, expected = (
+                [*_items("database", tasks.database(self._services), self._alerter.records), *known],
+                set(),
+            )
         self._alerter.update(self._destinations, found, expected)
 
     def _run(self) -> None:
@@ -67,17 +72,19 @@ class Monitor:
             except Exception:
                 LOG.exception("following the health issues failed; retrying")
 
-    def _find(self) -> tuple[list[Item] | None, set[str]]:
+    def _find(self, known: Alerter) -> tuple[list[Item] | None, set[str]]:
         """Return the issues, or None while hosts may still be starting, and the IDs of those that are expected."""
         if machines.awaits_hosts(self._services):
             return None, set()
         stopped, found, expected = self._store.read(shutdowns.recorded), [], set()
         for check, some in issues.find(self._services).items():
-            found += (items := _items(check, some))
+            found += (items := _items(check, some, known.records))
+            if any(one.key == issues.CHECK_FAILED for one in some):  # Its earlier issues have not ended.
+                found += [one for one in known.issues if one.check == check and one.id != items[0].id]
             rebooting = () if check == "liveness" else stopped  # That check has its own time limit for them.
             pairs = zip(items, some, strict=False)
             expected |= {item.id for item, one in pairs if one.is_expected or one.host in rebooting}
-        return sorted(found, key=lambda item: item.check != "liveness"), expected
+        return found, expected
 
     def _read_destinations(self) -> list[Destination]:
         vault = Vault(self._services.state_dir)
@@ -88,7 +95,7 @@ class Monitor:
             return None
 
         return [
-            Destination(row.id, row.name, opened(row.sealed_url), row.heartbeat_s, row.muted_until)
+            Destination(row.id, row.name, opened(row.sealed_url), row.heartbeat_s, row.muted_until, row.reminds)
             for row in self._store.read(service.listed)
         ]
 
@@ -106,7 +113,7 @@ def _load() -> State:
     return State(records=issues.records(), deliveries=service.deliveries())
 
 
-def _items(check: str, found: list[Issue]) -> list[Item]:
+def _items(check: str, found: list[Issue], known: Mapping[str, Record]) -> list[Item]:
     if more := found[MAX_PER_CHECK:]:
         found = [
             *found[:MAX_PER_CHECK],
@@ -120,6 +127,8 @@ def _items(check: str, found: list[Issue]) -> list[Item]:
             what=one_line(one.what)[:MAX_TEXT_LENGTH],
             remedy=one_line(one.remedy)[:MAX_TEXT_LENGTH],
             server=one.server,
+            title=one_line(one.title)[:MAX_TEXT_LENGTH],
+            key=key,
         )
-        for id, one in zip(issues.identities(check, found), found, strict=True)
+        for (id, key), one in zip(issues.identities(check, found, known), found, strict=True)
     ]

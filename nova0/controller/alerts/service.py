@@ -8,8 +8,8 @@ from collections.abc import Iterator
 import msgspec
 
 from nova0.alerting import transport
-from nova0.alerting.alerter import Delivery
 from nova0.alerting.message import Message
+from nova0.alerting.outbox import Delivery
 from nova0.alerting.tracker import Record
 from nova0.controller.alerts.tables import DestinationRow
 from nova0.controller.caller import Caller, service_call, transactional
@@ -25,15 +25,22 @@ DELIVERIES_FACT = "alert_deliveries"
 MAX_DESTINATIONS = 20
 FAILING_AFTER_S = 60.0
 _PATH = "/alert-destinations"
+_NO_REMINDERS = "reminders: a heartbeat gets no messages, and therefore no reminders."
 
 
 @service_call(f"compute POST {_PATH}", needs="admin", resource="alert_destination")
-def add(caller: Caller, url: str, name: str = "", heartbeat_s: int = 0) -> DestinationRow:
+def add(
+    caller: Caller, url: str, name: str = "", heartbeat_s: int = 0, reminders: bool | None = None
+) -> DestinationRow:
     """Check the URL and store it. The default name is derived from its scheme."""
+    if heartbeat_s and reminders:
+        raise BadRequest(_NO_REMINDERS)
     scheme = transport.scheme_of(url := url.strip())
-    is_web = scheme in transport.WEB_SCHEMES
-    if why := "a heartbeat needs http:// or https://" if heartbeat_s and not is_web else transport.objection(url):
-        raise BadRequest(f"url: this URL cannot be used: {why.rstrip('.')}.")
+    is_web, reminds = scheme in transport.WEB_SCHEMES, not heartbeat_s and reminders is not False
+    try:
+        url = transport.checked(url, is_heartbeat=bool(heartbeat_s))
+    except ValueError as error:
+        raise BadRequest(f"url: this URL cannot be used: {str(error).rstrip('.')}.") from None
     sealed = Vault(caller.services.state_dir).sealed(url)
     stem = "heartbeat" if heartbeat_s else "webhook" if is_web else "email" if scheme.startswith("mailto") else scheme
 
@@ -45,20 +52,27 @@ def add(caller: Caller, url: str, name: str = "", heartbeat_s: int = 0) -> Desti
             raise Conflict(f"name: an alert destination named {name} already exists.")
         defaults = itertools.chain([stem], (f"{stem}-{number}" for number in itertools.count(2)))
         chosen = name or next(one for one in defaults if one not in taken)
-        return DestinationRow.create(name=chosen, scheme=scheme, sealed_url=sealed, heartbeat_s=heartbeat_s)
+        return DestinationRow.create(
+            name=chosen, scheme=scheme, sealed_url=sealed, heartbeat_s=heartbeat_s, reminds=reminds
+        )
 
     return caller.store.write(transaction)
 
 
 @service_call(f"compute PATCH {_PATH}/{{id}}", needs="admin", resource="alert_destination")
 @transactional
-def mute(caller: Caller, name: str, seconds: int) -> DestinationRow:
-    """Hold back the messages for this time. 0 ends the muting."""
-    if (row := find(name)).heartbeat_s:
+def change(caller: Caller, name: str, mute_s: int | None = None, reminders: bool | None = None) -> DestinationRow:
+    """Hold back the messages for `mute_s`, where 0 ends the muting, or turn the daily reminder on or off."""
+    if (row := find(name)).heartbeat_s and mute_s is not None:
         raise Conflict(
             f"{row.name} is a heartbeat, whose absence is an alarm. Pause it in the service that receives it."
         )
-    DestinationRow.change({"id": row.id}, muted_until=now() + seconds if seconds else 0.0)
+    if row.heartbeat_s and reminders:
+        raise Conflict(_NO_REMINDERS)
+    if mute_s is not None:
+        DestinationRow.change({"id": row.id}, muted_until=now() + mute_s if mute_s else 0.0)
+    if reminders is not None:
+        DestinationRow.change({"id": row.id}, reminds=reminders)
     return find(row.id)
 
 
@@ -74,7 +88,7 @@ def test(caller: Caller, name: str) -> str:
     row = caller.store.read(lambda: find(name))
     url = Vault(caller.services.state_dir).opened(row.sealed_url)
     sender = mesh.members()[0]["host"] if (mesh := caller.services.mesh) else "controller"
-    return transport.send(url, sender, None if row.heartbeat_s else Message())
+    return transport.send(url, sender, None if row.heartbeat_s else Message()).error
 
 
 def listed() -> list[DestinationRow]:
@@ -102,9 +116,10 @@ def issues(services: Services) -> list[Issue]:
         return [
             Issue(
                 f"alert destination {row.name}",
-                f"{'heartbeats' if row.heartbeat_s else 'alerts'} cannot be delivered: {state.error}",
+                f"{'heartbeats' if row.heartbeat_s else 'alerts'} cannot be delivered: {state.problem}",
                 f"fix the cause and run `nova0 alert test {row.name}`, or remove the destination",
                 key=row.id,
+                title=f"{'Heartbeats' if row.heartbeat_s else 'Alerts'} do not reach the destination {row.name}",
             )
             for row in rows
             if (state := states.get(row.id)) and state.failing_since and now() - state.failing_since > FAILING_AFTER_S

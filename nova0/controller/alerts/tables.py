@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from peewee import CharField, FloatField, IntegerField, TextField
+from peewee import BooleanField, CharField, FloatField, IntegerField, TextField
 
 from nova0.controller.db.base_table import Table, new_id, now
 from nova0.controller.db.changes.publication import TO_ADMINS, Publication
@@ -16,6 +16,7 @@ class DestinationRow(Table):
     heartbeat_s = IntegerField(default=0)  # If it is not 0, the URL is requested at this interval and gets no messages.
     muted_until = FloatField(default=0.0)
     created_at = FloatField(default=now)
+    reminds = BooleanField(default=False)  # The destination gets a daily reminder of the open issues.
 
     publishes = (Publication("alerts", TO_ADMINS),)
 

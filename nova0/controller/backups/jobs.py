@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from nova0.controller.backups import plans
 from nova0.controller.backups.tables import JobRow, PlanRow, PointRow
 from nova0.controller.db.base_table import now
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Topic, notify, steady_now
-from nova0.objects.backup_plan import JobKind, Report, Restore, Update
+from nova0.objects.backup_plan import Fault, JobKind, Report, Restore, Update
 
 RETRY_S = 3600.0
 DAY_S = 86_400
@@ -92,6 +94,8 @@ def record(job: JobRow, update: Update) -> None:
 
 def finish(job: JobRow, report: Report) -> None:
     state = "failed" if report.errors else "done"
+    if job.kind != "restore":
+        report = _with_history(job, report)
     ended = {"finished_at": now(), "finished_steady": steady_now()}
     JobRow.change({"uuid": job.uuid}, state=state, stage="", report=report, **ended)
     if job.kind == "backup" and state == "done":
@@ -101,6 +105,16 @@ def finish(job: JobRow, report: Report) -> None:
     for old in history[:-MAX_HISTORY]:
         if old.id not in needed:
             old.delete_instance()
+
+
+def faults(job: JobRow) -> dict[str, Fault]:
+    """Return the faults of a finished job, including the earlier ones that it has not reached."""
+    report: Report = job.report
+    if report.faults or not report.errors:
+        return report.faults
+    first, *others = report.errors  # Release 0.4.0 has stored this report.
+    error = f"{first} (and {len(others)} more)" if others else first
+    return {"incomplete": Fault("it is incomplete", error)} if report.summary else _aborted(job, error).faults
 
 
 def scheduled_backups(job: JobRow) -> list[str]:
@@ -117,6 +131,31 @@ def known_backups(plan: PlanRow) -> list[str]:
 def saved_servers() -> set[str]:
     """Return the IDs of the servers that have a restore point."""
     return {id for (id,) in DATABASE.rows("SELECT DISTINCT server_id FROM restore_point")}
+
+
+def _aborted(job: JobRow, error: str) -> Report:
+    (report := Report()).abort(job.kind, error)
+    return report
+
+
+def _with_history(job: JobRow, report: Report) -> Report:
+    """Add what earlier jobs have found and this one has not refuted, so that no health issue ends without a reason."""
+    if report.errors and not report.faults:
+        report = replace(report, faults=_aborted(job, report.errors[0]).faults)
+    previous = last(PlanRow.known("id", job.plan_id), job.kind)
+    before: Report = previous.report if previous else Report()
+    earlier = faults(previous) if previous else {}
+    if not report.summary:
+        return replace(report, faults=earlier | report.faults, passed=before.passed, unproven=before.unproven)
+    started_at = JobRow.known("uuid", job.uuid).started_at
+    unproven = {
+        id: replace(
+            before.unproven.get(id) or replace(one, since=started_at, has_passed=id in before.passed), detail=one.detail
+        )
+        for id, one in report.unproven.items()
+    }
+    still_failed = {id: earlier[id] for id in unproven if id in earlier}
+    return replace(report, faults=still_failed | report.faults, unproven=unproven)
 
 
 def _last_scheduled(plan_id: str) -> list[JobRow]:

@@ -46,7 +46,14 @@ def _issues(plan: BackupPlanRow) -> Iterator[Issue]:
     first_due_at = plan.scheduled_at if plan.time_of_day else plan.created_at
     is_late = now() - first_due_at > OVERDUE_AFTER_S and (plan.pending or not awaits_time)
     if is_settled and is_late and not (plan.runs or plan.tag):
-        yield Issue(place, "the first backup is overdue", stuck, plan.server_id or "", key="first overdue")
+        yield Issue(
+            place,
+            "the first backup is overdue",
+            stuck,
+            plan.server_id or "",
+            key="first overdue",
+            title=f"The first backup of plan {plan.id[:8]} is overdue",
+        )
     for id, run in plan.runs.items():
         kind, server = ("volume", "") if "volume_id" in run else ("server", id)
         if error := backup_plans.outcome(run)["failure"]:
@@ -59,10 +66,16 @@ def _issues(plan: BackupPlanRow) -> Iterator[Issue]:
                 remedy,
                 server,
                 key=f"failed {id}",
+                title=f"Backup failed: {kind} {_name(kind, id)} was not saved",
             )
         elif is_settled and steady_now() - run["at"] > limit_s and (id in plan.pending or not awaits_time):
             yield Issue(
-                place, f"the backup of {kind} {id} ({_name(kind, id)}) is overdue", stuck, server, key=f"overdue {id}"
+                place,
+                f"the backup of {kind} {id} ({_name(kind, id)}) is overdue",
+                stuck,
+                server,
+                key=f"overdue {id}",
+                title=f"The backup of {kind} {_name(kind, id)} is overdue",
             )
 
 

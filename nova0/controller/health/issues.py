@@ -6,8 +6,9 @@ import hashlib
 import logging
 import re
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
+from typing import NamedTuple
 
 import gevent
 import msgspec
@@ -27,6 +28,7 @@ from nova0.objects.backup_copy import TEST_PROJECT
 LOG = logging.getLogger(__name__)
 METRICS_TIMEOUT_S = 2.0
 RECORDS_FACT = "health_issues"
+CHECK_FAILED = "check failed"
 
 
 class Issue(msgspec.Struct, frozen=True):
@@ -47,6 +49,11 @@ class Issue(msgspec.Struct, frozen=True):
     title: str = ""
 
 
+class Identity(NamedTuple):
+    id: str
+    key: str  # This is the digest of the issue's key, or empty.
+
+
 def find(services: Services, wanted: Callable[[Check], bool] = lambda check: True) -> dict[str, list[Issue]]:
     """Return the issues by the name of their check. An unused service has none, and a check that fails is an issue."""
     used = {spec.name for spec in hooks.used_specs(services.store)}
@@ -61,20 +68,33 @@ def find(services: Services, wanted: Callable[[Check], bool] = lambda check: Tru
     known = services.store.read(records) if any(found.values()) else {}
     since = {id: one.item.since for id, one in known.items() if one.is_present or one.is_announced}
     return {
-        name: [replace(one, since=since.get(id)) for id, one in zip(identities(name, some), some, strict=True)]
+        name: [
+            replace(one, since=since.get(id)) for (id, _), one in zip(identities(name, some, known), some, strict=True)
+        ]
         for name, some in found.items()
     }
 
 
-def identities(check: str, found: list[Issue]) -> list[str]:
-    """Return an ID for each issue of a check, which stays the same while the issue lasts."""
-    seen, ids = Counter[tuple[str, ...]](), []
+def identities(check: str, found: list[Issue], known: Mapping[str, Record] = {}) -> list[Identity]:
+    """Return the identity of each issue of a check. An issue keeps the ID that it has in the records `known`.
+
+    Hosts and records of release 0.4.0 have no keys. Such an issue is identified by its text before the first comma,
+    colon or parenthesis, without numbers, and an issue with a key takes over the record that matches its text.
+    """
+    seen, identified = Counter[tuple[str, ...]](), []
+    by_key = {one.item.key: id for id, one in known.items() if one.item.key}
+
+    def digest(*parts: str) -> str:
+        seen[parts] += 1
+        return hashlib.sha256(repr((parts, seen[parts])).encode()).hexdigest()[:16]
+
     for one in found:
-        words = re.split(r"[,:(]", one.what, maxsplit=1)[0].split()
-        key = (check, one.server or one.host, *(word for word in words if not word.replace(".", "").isdigit()))
-        seen[key] += 1
-        ids.append(hashlib.sha256(repr((key, seen[key])).encode()).hexdigest()[:16])
-    return ids
+        subject, words = one.server or one.host, re.split(r"[,:(]", one.what, maxsplit=1)[0].split()
+        by_text = digest(check, subject, *(word for word in words if not word.replace(".", "").isdigit()))
+        key = one.key and digest(check, subject, "", one.key)
+        takes_over = by_text in known and not known[by_text].item.key
+        identified.append(Identity(by_key.get(key) or (by_text if takes_over or not key else key), key))
+    return identified
 
 
 def records() -> dict[str, Record]:
@@ -107,5 +127,5 @@ def _run(services: Services, check: Check) -> list[Issue]:
     except Exception:
         LOG.exception("the health check %s failed", check.name)
         return [
-            Issue("controller", f"the health check {check.name} failed", "see the controller's log", key="check failed")
+            Issue("controller", f"the health check {check.name} failed", "see the controller's log", key=CHECK_FAILED)
         ]

@@ -23,5 +23,6 @@ def database(services: Services) -> list[Issue]:
             f"the database cannot save changes: {error}",
             "fix that; operations wait until then",
             key="writes",
+            title="The cloud cannot save changes: its database fails",
         )
     ]

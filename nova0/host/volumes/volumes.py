@@ -493,7 +493,9 @@ class Volumes:
         trouble = self._unopened.get(driver.backend)
         if trouble is None:
             try:
-                return driver.pool()
+                pool, directory = driver.pool(), driver.directory()
+                is_same = directory is not None and directory.stat().st_dev == self.machine.state_dir.stat().st_dev
+                return replace(pool, on_state_disk=is_same)
             except (VolumeError, OSError) as error:
                 trouble = _words(driver, error)
         return Pool(backend=driver.backend, driver=driver.name, total_gb=0, free_gb=0, trouble=trouble)

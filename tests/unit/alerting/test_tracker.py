@@ -1,5 +1,7 @@
 """The changes of health issues become few messages, in time. The clock is simulated, but not the limits."""
 
+import ast
+from pathlib import Path
 from types import SimpleNamespace
 
 import msgspec
@@ -103,7 +105,7 @@ def test_merged_messages_keep_only_their_net_effect():
     assert Message(began=(a,)).followed_by(Message(ended=(a,))) is None
 
 
-def test_an_issue_keeps_its_identity_while_its_figures_and_details_change():
+def test_an_issue_of_an_older_host_keeps_its_identity_while_its_figures_and_details_change():
     def ids(*texts):
         return identities("hosts", [Issue("lab2", text, "") for text in texts])
 
@@ -111,3 +113,33 @@ def test_an_issue_keeps_its_identity_while_its_figures_and_details_change():
     assert ids("the host is down, with 1 server") == ids("the host is down, with 2 servers")
     assert ids("pool a: timed out") == ids("pool a: not mounted") != ids("pool b: timed out")
     assert len(set(ids("volume 1 is lost", "volume 2 is lost"))) == 2
+
+
+def test_a_key_decides_which_issue_has_ended_and_takes_over_the_record_of_release_0_4():
+    def recorded(found, known):
+        return {
+            id: Record(item=Item(id=id, check="hosts", host="lab2", what=one.what, remedy="", key=key))
+            for (id, key), one in zip(identities("hosts", found, known), found, strict=True)
+        }
+
+    first, second = (Issue("lab2", f"cannot expose port {port}", "", key=port) for port in ("8080", "8443"))
+    stored = recorded([Issue("lab2", one.what, "") for one in (first, second)], {})
+    assert list(stored) == ["dbf57df6e365d47e", "40814d7326a4630a"]  # Release 0.4.0 has computed these.
+    assert list(upgraded := recorded([first, second], stored)) == list(stored)
+    assert list(recorded([second], upgraded)) == list(stored)[1:]
+    assert list(recorded([Issue("lab2", "other words", "", key="8080")], upgraded)) == list(stored)[:1]
+    assert not recorded([Issue("lab2", first.what, "", key="worse")], upgraded).keys() & stored.keys()
+
+
+def test_every_issue_in_the_source_has_a_key():
+    root, keyless = Path(tracker.__file__).parents[2], []
+    for path in [*root.glob("nova0/**/*.py"), *root.glob("agents/*.py")]:
+        if "Issue(" in (text := path.read_text()) or "Trouble(" in text:
+            calls = (node for node in ast.walk(ast.parse(text)) if isinstance(node, ast.Call))
+            keyless += [
+                f"{path}:{call.lineno}"
+                for call in calls
+                if getattr(call.func, "id", "") in ("Issue", "Trouble")
+                and "key" not in [one.arg for one in call.keywords]
+            ]
+    assert keyless == []

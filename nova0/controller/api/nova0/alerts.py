@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
-from nova0.alerting.alerter import Delivery
+from nova0.alerting.outbox import Delivery
 from nova0.controller.alerts import service
 from nova0.controller.alerts.tables import DestinationRow
 from nova0.controller.api.compute.views.times import seconds_z
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.db.base_table import now
+from nova0.controller.errors import BadRequest
 from nova0.controller.formats import validation as v
 
 MAX_URL_LENGTH = 2048
@@ -18,8 +19,9 @@ _NEW = {
     "url": v.secret({"type": "string", "maxLength": MAX_URL_LENGTH}),
     "name": {"type": "string", "maxLength": 64, "pattern": "[A-Za-z0-9][A-Za-z0-9._-]*"},
     "heartbeat_s": {"type": "integer", "minimum": 10, "maximum": 86_400},
+    "reminders": {"type": "boolean"},
 }
-_MUTE = {"mute_s": {"type": "integer", "minimum": 0, "maximum": 366 * 86_400}}
+_CHANGES = {"mute_s": {"type": "integer", "minimum": 0, "maximum": 366 * 86_400}, "reminders": {"type": "boolean"}}
 _ONE = {"alert_destination": {"id": str, "name": str, "status": str}}
 
 
@@ -52,12 +54,14 @@ def show(request: Request, name: str) -> dict[str, Any]:
     "PATCH",
     "/alert-destinations/<name>",
     needs="admin",
-    body=v.wrapped("alert_destination", _MUTE, ["mute_s"]),
+    body=v.wrapped("alert_destination", _CHANGES),
     returns=_ONE,
 )
-def mute(request: Request, name: str) -> dict[str, Any]:
-    """Hold back the destination's messages for `mute_s` seconds. 0 ends the muting."""
-    return show(request, service.mute(request, name, request.body["alert_destination"]["mute_s"]).id)
+def change(request: Request, name: str) -> dict[str, Any]:
+    """Hold back the destination's messages for `mute_s` seconds, where 0 ends the muting, or set `reminders`."""
+    if not (changes := request.body["alert_destination"]):
+        raise BadRequest("alert_destination: specify mute_s or reminders.")
+    return show(request, service.change(request, name, **changes).id)
 
 
 @route("DELETE", "/alert-destinations/<name>", needs="admin", success=204)
@@ -79,11 +83,12 @@ def _view(row: DestinationRow, deliveries: dict[str, Delivery]) -> dict[str, Any
         "name": row.name,
         "url": f"{row.scheme}://***",
         "heartbeat_s": row.heartbeat_s or None,
-        "status": "muted" if is_muted else "failing" if delivery.error else "active",
+        "reminders": row.reminds,
+        "status": "muted" if is_muted else "failing" if delivery.problem else "active",
         "muted_until": seconds_z(row.muted_until) if is_muted else None,
-        "queued": len(delivery.queue),
+        "queued": delivery.waiting,
         "sent_at": seconds_z(delivery.sent_at),
         "failing_since": seconds_z(delivery.failing_since),
-        "error": delivery.error or None,
+        "error": delivery.problem or None,
         "created_at": seconds_z(row.created_at),
     }

@@ -120,7 +120,7 @@ def _job(job: JobRow) -> dict[str, Any]:
         "stage": job.stage or None,
         "started_at": seconds_z(job.started_at),
         "finished_at": seconds_z(job.finished_at),
-        **msgspec.to_builtins(job.report),
+        **{name: getattr(job.report, name) for name in ("summary", "errors", "notes", "backup")},
     }
 
 

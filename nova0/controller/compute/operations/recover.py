@@ -14,10 +14,12 @@ from nova0.controller.db.compute_tables import InstanceRow, ShelvedFirmwareRow
 from nova0.mesh.errors import FileIncomplete
 from nova0.mesh.streams.files import Files
 from nova0.objects.backup import ROOT_DEVICE
+from nova0.objects.errors import DriverError, ImageUnusable
 
 
 class RecoverState(MoveState, kw_only=True):
     devices: list[str]  # The disks that are still to be sent.
+    rejected_at: str = ""  # The host has tried to use the data in this step, and failed.
 
 
 class Recover(Move[RecoverState]):
@@ -48,6 +50,10 @@ class Recover(Move[RecoverState]):
         if kept := self.context.store.read(lambda: ShelvedFirmwareRow.one("instance_uuid", self.uuid)):
             self.write_firmware_state(kept.state)
         return done
+
+    def failure(self, error: Exception) -> str:
+        self.state.rejected_at = self.step if isinstance(error, DriverError | ImageUnusable) else ""
+        return super().failure(error)
 
     def switched(self, old: InstanceRow) -> None:
         super().switched(old)

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
 import msgspec
+from msgspec.structs import replace
 
 from nova0.controller.db.operation_tables import FactRow
 from nova0.controller.db.sql.connection import DATABASE
@@ -17,6 +18,7 @@ from nova0.controller.health.issues import Issue
 from nova0.controller.services import Services
 from nova0.objects.diagnostics import FileSystem
 from nova0.objects.volume import Pool
+from nova0.system import free_space
 
 GIB = 1 << 30
 # A disk becomes an issue above this share with less than this free space, and remains one within the second limits.
@@ -68,11 +70,12 @@ class FullDisks:
         row, self._stored = self._store.read(lambda: FactRow.one("name", FACT)), {}
         with suppress(msgspec.ValidationError):
             self._stored = msgspec.convert(row.value if row else {}, dict[str, list[Issue]])
-        self._issues = dict(self._stored)
+        self._issues = {source: [_keyed(one) for one in some] for source, some in self._stored.items()}
 
     def save(self) -> None:
-        """Write the issues if they have changed. Raise StoreUnavailable."""
-        if (issues := dict(self._issues)) != self._stored:
+        """Write the issues if they have changed, apart from the figures in their titles. Raise StoreUnavailable."""
+        issues = {source: [replace(one, title="") for one in some] for source, some in self._issues.items()}
+        if issues != self._stored:
             self._store.write(lambda: FactRow.put(name=FACT, value=msgspec.to_builtins(issues)))
             self._stored = issues
 
@@ -80,8 +83,8 @@ class FullDisks:
         """Examine the controller's disk and the pools, and return all issues."""
         own = FileSystem.of("", os.statvfs(self._state_dir))
         self._update(_CONTROLLER, [(_state_issue(self._host), own.used_bytes, own.total_bytes)])
-        self._update(_STORAGE, _storage(self._store.read(storage_reports)))
-        return list(dict.fromkeys(issue for some in self._issues.values() for issue in some))
+        self._update(_STORAGE, _storage(self._store.read(storage_reports), self._has_full_state_disk))
+        return list({_identity(one): one for some in self._issues.values() for one in some}.values())
 
     def observe_host(self, host: str, file_systems: Iterable[FileSystem]) -> None:
         self._update(host, [(_state_issue(host), one.used_bytes, one.total_bytes) for one in file_systems])
@@ -95,10 +98,10 @@ class FullDisks:
             if server in self._issues and now - self._unseen_since.setdefault(server, now) > MAX_UNSEEN_S:
                 self._update(server, [])
             return
-        disks, known = [], {issue.what for issue in self._issues.get(server, ())}
+        disks, known = [], {issue.key for issue in self._issues.get(server, ())}
         for one in file_systems:
             issue = _guest_issue(host, server, one.path, volumes.get(one.attachment_id or ""))
-            if (one.can_grow or issue.what in known) and one.attachment_id in (None, *volumes):
+            if (one.can_grow or issue.key in known) and one.attachment_id in (None, *volumes):
                 disks.append((issue, one.used_bytes, one.total_bytes))
         self._update(server, disks, MAX_ISSUES_PER_SERVER)
 
@@ -108,16 +111,38 @@ class FullDisks:
             self._update(source, [])
 
     def _update(self, source: str, disks: list[tuple[Issue, int, int]], limit: int | None = None) -> None:
-        before = {(one.server or one.host, one.what) for one in self._issues.pop(source, ())}
+        before = set(map(_identity, self._issues.pop(source, ())))
         self._unseen_since.pop(source, None)
-        full = [one for one, used, total in disks if is_full(used, total, (one.server or one.host, one.what) in before)]
+        full = [
+            replace(
+                one, title=f"{one.title} is {'nearly ' * (used < total)}full: {free_space.amount(total - used)} free"
+            )
+            for one, used, total in disks
+            if is_full(used, total, _identity(one) in before)
+        ]
         if full:
             self._issues[source] = full[:limit]
+
+    def _has_full_state_disk(self, host: str) -> bool:
+        return any(_identity(one) == _identity(_state_issue(host)) for some in self._issues.values() for one in some)
+
+
+def _identity(issue: Issue) -> tuple[str, str]:
+    return issue.server or issue.host, issue.key
+
+
+def _keyed(issue: Issue) -> Issue:
+    """Use the text as the key. It has no figure, and the stored issues of release 0.4.0 have nothing else."""
+    return replace(issue, key=issue.what)
+
+
+def _issue(host: str, disk: str, title: str, remedy: str, server: str = "") -> Issue:
+    return Issue(host, what := f"{disk} is nearly full", remedy, server, key=what, title=title)
 
 
 def _state_issue(host: str) -> Issue:
     remedy = "enlarge it, or free space with `nova0 image rm`, `nova0 volume rm` or `nova0 migrate`"
-    return Issue(host, "the disk of the state directory is nearly full", remedy)
+    return _issue(host, "the disk of the state directory", f"The disk of {host}", remedy)
 
 
 def _guest_issue(host: str, server: str, path: str, volume: str | None) -> Issue:
@@ -125,10 +150,18 @@ def _guest_issue(host: str, server: str, path: str, volume: str | None) -> Issue
         what, command = f"the file system {path} on volume {volume}", f"nova0 volume extend {volume} GIB"
     else:
         what, command = f"the file system {path}", f"nova0 resize {server} --disk SIZE"
-    return Issue(host, f"{what} is nearly full", f"delete files in the server, or run `{command}`", server)
+    return _issue(
+        host,
+        what,
+        f"The file system {path} of server {server[:8]}",
+        f"delete files in the server, or run `{command}`",
+        server,
+    )
 
 
-def _storage(reports: dict[str, StorageReport]) -> list[tuple[Issue, int, int]]:
+def _storage(
+    reports: dict[str, StorageReport], has_full_state_disk: Callable[[str], bool]
+) -> list[tuple[Issue, int, int]]:
     """Return the pools and the shared storage, with used and total bytes. A shared one appears under its first host."""
     found: dict[object, tuple[Issue, int, int]] = {}
 
@@ -137,12 +170,16 @@ def _storage(reports: dict[str, StorageReport]) -> list[tuple[Issue, int, int]]:
 
     for host, report in reports.items():
         if report.shared_storage:
-            issue = Issue(host, "the shared storage is nearly full", "enlarge it, or delete servers with `nova0 rm`")
+            issue = _issue(
+                host, "the shared storage", "The shared storage", "enlarge it, or delete servers with `nova0 rm`"
+            )
             add(report.shared_storage, issue, report.disk_gb, report.disk_free_gb)
         for pool in report.pools:
-            is_state_disk = pool.driver == "file" and pool.total_gb == report.disk_gb
+            is_state_disk = pool.on_state_disk
+            if is_state_disk is None:  # For an older host, one issue stands for two disks only while both are full.
+                is_state_disk = pool.driver == "file" and pool.total_gb == report.disk_gb and has_full_state_disk(host)
             if not (is_state_disk or pool.driver == "lvm"):  # These have issues of their own.
                 remedy = "enlarge it, or free space with `nova0 volume rm` or `nova0 volume migrate`"
-                issue = Issue(host, f"the volume pool {pool.backend} is nearly full", remedy)
+                issue = _issue(host, f"the volume pool {pool.backend}", f"Volume pool {pool.backend} of {host}", remedy)
                 add(pool.shared or (host, pool.backend), issue, pool.total_gb, pool.free_gb)
     return list(found.values())

@@ -5,11 +5,14 @@ from __future__ import annotations
 import logging
 from contextlib import suppress
 
+from nova0.controller.compute.operations.recover import Recover
 from nova0.controller.conductor.base import Done, Failed, RetryAfter, message_of
 from nova0.controller.db.compute_tables import HostRow
+from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.recovery import signs_of_life
 from nova0.controller.recovery.operations.restore_copy import CopyWorkflow, RestoreCopyState
 from nova0.controller.recovery.signs_of_life import Expectation, Observation
+from nova0.controller.volume.operations.recover import RecoverVolume
 from nova0.mesh.errors import MeshError
 from nova0.objects.backup_copy import Outcome
 from nova0.objects.diagnostics import GuestCounters
@@ -29,7 +32,7 @@ class BootTestState(RestoreCopyState, kw_only=True):
 
 
 class BootTest(CopyWorkflow[BootTestState]):
-    """Needs no client once the disks are transferred. If the workflow fails, the server counts as not tested."""
+    """Needs no client once the disks are transferred."""
 
     kind = "boot-test"
     steps = ("await_volumes", "await_server", "watch", "remove")
@@ -55,7 +58,23 @@ class BootTest(CopyWorkflow[BootTestState]):
         log.warning("the boot test of %s has no result: %s", self.state.label, message_of(error))
         if "No valid host was found" in message_of(error):
             return f"no {'volume pool' if self.step == 'await_volumes' else 'host'} has capacity for the copy"
-        return f"the copy could not be restored and started: search the controller's log for {self.row.request_id}"
+        where = f"search the controller's log for {self.row.request_id}"
+        step = self.context.store.read(self._rejecting_step)
+        if step == "start" and not self.state.expected.was_running:
+            return f"the server was not running normally when it was saved, and its copy does not start: {where}"
+        if step:
+            cause = "the guest did not start" if step == "start" else "the host could not restore the disks"
+            self.state.outcome = Outcome("failed", f"{cause}: {where}")
+        return f"the copy could not be restored and started: {where}"
+
+    def _rejecting_step(self) -> str:
+        """Return the step in which a host has failed to use the data, or nothing if the cloud could not try."""
+        parts = [(RecoverVolume.kind, id) for id in self.state.volume_ids] + [(Recover.kind, self.state.server_id)]
+        for kind, subject in parts:
+            for row in OperationRow.where("subject = ? AND kind = ?", subject, kind):
+                if step := row.data.get("rejected_at"):
+                    return str(step)
+        return ""
 
     def _host(self) -> HostRow:
         host = HostRow.one("host", self.server().host or "")

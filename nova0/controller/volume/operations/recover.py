@@ -17,12 +17,17 @@ from nova0.controller.volume.tables import VolumeRow
 from nova0.mesh.errors import FileIncomplete
 from nova0.mesh.streams.files import Files
 from nova0.objects.backup import ROOT_DEVICE
+from nova0.objects.errors import ImageUnusable, VolumeError
 from nova0.rpcapi.volume import VolumeAPI
 
 RESTORING = "restoring-backup"
 
 
-class RecoverVolume(VolumeOperation[CopyState]):
+class RecoverVolumeState(CopyState, kw_only=True):
+    rejected_at: str = ""  # The host has tried to use the data in this step, and failed.
+
+
+class RecoverVolume(VolumeOperation[RecoverVolumeState]):
     """Restores a volume from `nova0 backup --all`. After a failure, its status is error."""
 
     kind = "volume.recover"
@@ -55,6 +60,10 @@ class RecoverVolume(VolumeOperation[CopyState]):
             raise Failed("`nova0 restore` was interrupted: run it again") from None
         return Done(commit=lambda: self.finish(attachments.resting_status(self.uuid)))
 
+    def failure(self, error: Exception) -> str:
+        self.state.rejected_at = self.step if isinstance(error, VolumeError | ImageUnusable) else ""
+        return super().failure(error)
+
     @classmethod
     def abandoned(cls, row: OperationRow) -> None:
         super().abandoned(row)
@@ -62,7 +71,7 @@ class RecoverVolume(VolumeOperation[CopyState]):
             work.drop_copy_later(row, volume, cls.state_of(row).copy_id)
 
 
-class OverwriteVolume(RecoverVolume, Change[CopyState]):
+class OverwriteVolume(RecoverVolume, Change[RecoverVolumeState]):
     """Replaces the data of an existing volume in its pool, and keeps its snapshots."""
 
     kind = "volume.overwrite"

@@ -43,6 +43,8 @@ async function test({ id, name }) {
 
 const setMute = ({ id }, seconds) => nova0.patch(`${PATH}/${id}`, { alert_destination: { mute_s: seconds } });
 
+const setReminders = ({ id }, reminders) => nova0.patch(`${PATH}/${id}`, { alert_destination: { reminders } });
+
 function mute(one) {
   ask({
     title: t("Mute"),
@@ -72,6 +74,7 @@ export default function Alerts() {
     buttonsColumn((one) => [
       [t("Send a test"), attempt(() => test(one))],
       !one.heartbeat_s && (one.muted_until ? [t("Unmute"), attempt(() => setMute(one, 0))] : [t("Mute"), () => mute(one)]),
+      !one.heartbeat_s && [one.reminders ? t("Stop daily reminders") : t("Send daily reminders"), attempt(() => setReminders(one, !one.reminders))],
       [t("Delete"), () => confirmDelete(t("Delete {name}", one), t("Its queued messages are discarded."), () => nova0.delete(`${PATH}/${one.id}`)), "danger"],
     ]),
   ];
