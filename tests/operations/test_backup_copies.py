@@ -3,7 +3,6 @@
 import base64
 import json
 import shutil
-from functools import partial
 from types import SimpleNamespace
 
 import gevent
@@ -210,37 +209,53 @@ def test_the_copy_of_a_boot_test_is_isolated_and_unnoticed(world, backups, conso
 
 
 def test_obstacles_are_not_tested_and_damage_fails(world, backups, monkeypatch):
-    def refuse(error, *_):
-        raise error("the guest exited at once: secret")
+    def refuse(*_):
+        raise NoSpace("the guest exited at once: secret")
 
-    def has_result(result, words):
+    def not_tested(words):
         outcome = outcome_of(world, backups, server)
-        assert outcome.result == result and words in outcome.detail and "secret" not in outcome.detail
+        assert outcome.result == "not tested" and words in outcome.detail and "secret" not in outcome.detail
         assert everything(world) == before
 
     server = world.boot()
     attach(world, server, world.new_volume())
     manifest, before = back_up(world, backups), everything(world)
-    not_tested = partial(has_result, "not tested")
     not_tested("only simulates its guests")
     with staging_area.reserved(world.controller_dir):
         not_tested("another restore is running")
     with monkeypatch.context() as patch:
         patch.setattr(free_space, "reserve_of", lambda total: total)
         not_tested("iB are free")
-    for method, error, words in (
-        ((FakeDriver, "start"), DriverError, "the guest did not start"),
-        ((FakeDriver, "define"), ImageUnusable, "could not restore the disks"),
-        ((Volumes, "take_copy"), VolumeError, "could not restore the disks"),
-        ((FakeDriver, "start"), NoSpace, None),
-    ):
-        with monkeypatch.context() as patch:
-            patch.setattr(*method, partial(refuse, error))
-            has_result(*(("failed", words) if words else ("not tested", "could not be restored and started")))
+    with monkeypatch.context() as patch:
+        patch.setattr(FakeDriver, "start", refuse)
+        not_tested("could not be restored and started")
     world.only()
     not_tested("no host has capacity")
     backups.storage.write(block_name(manifest.servers[server].disks["vda"].blocks[0]), b"flipped")
     assert outcome_of(world, backups, server).result == "failed" and everything(world) == before
+
+
+@pytest.mark.parametrize(
+    ("owner", "method", "error", "words"),
+    [
+        (FakeDriver, "start", DriverError, "the guest did not start"),
+        (FakeDriver, "define", ImageUnusable, "could not restore the disks"),
+        (Volumes, "take_copy", VolumeError, "could not restore the disks"),
+    ],
+)
+def test_a_copy_that_a_host_cannot_restore_or_start_has_failed(
+    world, backups, monkeypatch, owner, method, error, words
+):
+    def refuse(*_):
+        raise error("it is broken: secret")
+
+    attach(world, server := world.boot(), world.new_volume())
+    back_up(world, backups)
+    before = everything(world)
+    monkeypatch.setattr(owner, method, refuse)
+    outcome = outcome_of(world, backups, server)
+    assert outcome.result == "failed" and words in outcome.detail and "secret" not in outcome.detail
+    assert everything(world) == before
 
 
 def test_a_copy_is_removed_without_its_caller_and_after_a_failed_removal(world, backups, console, monkeypatch):
