@@ -125,7 +125,7 @@ class Report(Struct, kw_only=True):
         self.errors.append(error)
         self.faults.setdefault(key, Fault(effect, error))
 
-    def abort(self, kind: JobKind, error: str) -> None:
+    def abort(self, kind: str, error: str) -> None:
         """Record the error that has ended a job early."""
         self.errors.insert(0, error)
         if kind != "backup":

@@ -22,7 +22,7 @@ def unfinished() -> list[JobRow]:
     return JobRow.where("finished_at IS NULL ORDER BY id")
 
 
-def last(plan: PlanRow, kind: JobKind) -> JobRow | None:
+def last(plan: PlanRow, kind: str) -> JobRow | None:
     """Return the job that has finished last."""
     found = JobRow.where("plan_id = ? AND kind = ? AND finished_at IS NOT NULL ORDER BY id DESC LIMIT 1", plan.id, kind)
     return found[0] if found else None
