@@ -1,1 +1,0 @@
-ALTER TABLE "alert_destination" ADD COLUMN "reminds" INTEGER NOT NULL DEFAULT 0;

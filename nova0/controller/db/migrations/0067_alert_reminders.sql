@@ -1,0 +1,1 @@
+ALTER TABLE "alert_destination" ADD COLUMN "reminds" BOOLEAN NOT NULL DEFAULT FALSE;
