@@ -74,6 +74,7 @@ nav:
       - how-to/evacuate.md
   - Monitor and troubleshoot:
       - how-to/alerts.md
+      - how-to/activity.md
       - how-to/usage-history.md
       - how-to/troubleshooting.md
       - how-to/trace.md

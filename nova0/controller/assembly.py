@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -23,6 +24,8 @@ from nova0.controller.compute.metrics import ServerMetrics
 from nova0.controller.conductor.base import OperationContext
 from nova0.controller.conductor.engine import Engine
 from nova0.controller.conductor.service_agent import ServiceAgent
+from nova0.controller.db.activity import recording, records
+from nova0.controller.db.activity.subjects import Subject
 from nova0.controller.db.changes.batch import ADMINS, change
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
@@ -69,6 +72,7 @@ class Controller:
     ) -> None:
         self.store, self.bus, self.cluster_id = store, bus, cluster_id
         hooks.load(store)
+        bus.tasks.observe = partial(recording.task_run, store)
         self.liveness = HostLiveness(bus)
         self.scheduler = Scheduler(store, self.liveness)
         self.networks = ChangeAnnouncer(store, bus)
@@ -111,7 +115,12 @@ class Controller:
         """Before `start`, release the operations of the previous leader, and give hosts time to report."""
         self.liveness.doubt_failures(TAKEOVER_GRACE_S)
         unfinished = OperationRow.state.in_(UNFINISHED) & OperationRow.lease_until.is_null(False)
-        self.store.write(OperationRow.update(lease_until=None).where(unfinished).execute)
+
+        def release() -> None:
+            OperationRow.update(lease_until=None).where(unfinished).execute()
+            records.add("controller.lead", Subject("host", name=self.bus.host))
+
+        self.store.write(release)
 
     def start(self) -> None:
         """Audit the claims, then take up the work an earlier run left."""

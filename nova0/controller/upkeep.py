@@ -11,6 +11,7 @@ from oslo_config import cfg
 from nova0.config import CONF, declare
 from nova0.controller import hooks
 from nova0.controller.db import ageing
+from nova0.controller.db.activity import retention
 from nova0.controller.db.slow_clock import SlowClock
 from nova0.controller.db.sql import leases
 from nova0.controller.db.store import Store
@@ -88,6 +89,7 @@ class Upkeep:
         believed = self._store.write(look)
         while self._store.write(lambda: outbox.expire(believed)):
             gevent.sleep(PAUSE_S)
+        retention.expire(self._store, believed, lambda: gevent.sleep(PAUSE_S))
         if CONF.deleted_rows_days:
             purge = ageing.Purge(believed - CONF.deleted_rows_days * DAY_S)
             removed = purge.run(self._store, lambda: gevent.sleep(PAUSE_S))

@@ -46,6 +46,7 @@ from nova0.processes import api_ports, demotion, node_options
 from nova0.processes.addons import Addons
 from nova0.processes.api_workers.pool import Pool
 from nova0.processes.api_workers.shared import Settings
+from nova0.processes.machine_activity import MachineActivity
 from nova0.processes.tls_agents import CertificateAgent, TlsAgent
 from nova0.replica import keys
 from nova0.rpcapi.compute import ComputeAPI
@@ -164,6 +165,7 @@ class ControllerProcess:
             self.pool = Pool(services, listeners, settings, self.node.tasks)
         if not options.api_workers:
             self.server = api_ports.serve(self.app, places, listeners, services.acme_file)
+        MachineActivity(self.store, self.node, self._backups).start()
         self.node.start()
         self.controller.start()
         self._renewer.start()

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass
 
@@ -39,6 +39,8 @@ class Tasks:
 
     def __init__(self) -> None:
         self._tasks: dict[str, _Task] = {}
+        # Each run is inside this context, which gets the task's name and the list of the run's errors.
+        self.observe: Callable[[str, list[str]], AbstractContextManager[object]] = lambda name, causes: nullcontext()
 
     @contextmanager
     def run(self, name: str, limit_s: float = RUN_LIMIT_S) -> Iterator[None]:
@@ -54,7 +56,8 @@ class Tasks:
         causes: list[str] = []
         token, is_conclusive = _causes.set(causes), False
         try:
-            yield
+            with self.observe(name, causes):
+                yield
             is_conclusive = True
         except Exception as error:
             note_failure(error)

@@ -19,6 +19,7 @@ from nova0.controller.balancer.tables import BalancerPartRow, BalancerRow
 from nova0.controller.db import compute_tables as compute
 from nova0.controller.db import identity_tables as identity
 from nova0.controller.db import network_tables as network
+from nova0.controller.db.activity.table import ActivityRow
 from nova0.controller.db.backends import factory
 from nova0.controller.db.base_table import now
 from nova0.controller.db.image_tables import ImageTaskRow
@@ -61,6 +62,7 @@ LISTINGS = [
     *(Listing(f"/v2.1/{name}{form}", f"{name}.id") for name in ("servers", "flavors") for form in ("", "/detail")),
     *(Listing(f"/v2.1/images{form}", "images.id", version="2.1") for form in ("", "/detail")),
     Listing("/v2.1/servers/<server_id>/os-instance-actions", "instanceActions.request_id"),
+    *(Listing("/nova0/v1/activity", "activity.id", user=user) for user in ("demo", "admin")),
     Listing("/v2.1/os-keypairs", "keypairs.keypair.name"),
     Listing("/v2.1/os-migrations", "migrations.uuid", user="admin"),
     Listing("/v2.1/os-server-groups", "server_groups.id", has_marker=False),
@@ -230,6 +232,7 @@ class _Filler:
         self._compute()
         self._volumes()
         self._balancers()
+        self._add(ActivityRow, action="network.create")
         self._add(SecretRow, creator_id=self._user_id)
         self._add(ContainerRow, creator_id=self._user_id, type="generic")
         variables = {"<server_id>": self._server_id, "<project_id>": self._project_id}

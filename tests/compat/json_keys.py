@@ -262,6 +262,7 @@ def _servers(cli: Scenario) -> None:
     cli.json(f"firewall rm {cli.json('firewall add web 443')['id']}")
     done = next(one["id"] for one in cli.json("operation list") if one["kind"] == "drain")
     cli.json(f"operation wait {done}")
+    cli.json("operation list --all")
     ask = Cloud.ask  # No operation of a simulated host lasts long enough, so the request to cancel it is left out.
     with mock.patch.object(Cloud, "ask", lambda *given, **more: "POST" in given or ask(*given, **more)):
         cli.json(f"operation cancel {done}")

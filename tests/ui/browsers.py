@@ -15,7 +15,7 @@ from playwright.sync_api import Browser, Error, Locator, Page, expect, sync_play
 WAIT_MS = 30_000  # an idle machine needs a second; a busy one is no fault
 SCREENS = (
     "overview", "servers", "launch", "images", "volumes", "shares", "networks", "balancers", "dns", "backups", "keys",
-    "quotas",
+    "quotas", "events",
 )  # fmt: skip
 ADMIN_SCREENS = (
     "hosts",
@@ -24,7 +24,6 @@ ADMIN_SCREENS = (
     "mesh",
     "doctor",
     "alerts",
-    "events",
     "projects",
     "users",
     "classes",

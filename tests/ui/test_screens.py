@@ -569,7 +569,7 @@ def test_a_dead_host_turns_red_within_seven_seconds(cloud, visit, timed):
 @pytest.mark.full
 def test_it_goes_on_where_it_was_when_the_controller_is_back(cloud, visit):
     tab = visit()
-    tab.go("events")
+    tab.go("events/notifications")
     cloud.running("before-the-gap")
     expect(tab.main.get_by_role("row", name="before-the-gap")).to_have_count(2)
     tab.context.set_offline(True)

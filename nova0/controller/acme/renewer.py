@@ -17,6 +17,8 @@ from nova0.controller import acme_file
 from nova0.controller.acme import state as states
 from nova0.controller.acme.challenges import Challenges, checked_hook
 from nova0.controller.acme.state import AcmeError, State
+from nova0.controller.db.activity.recording import recorded
+from nova0.controller.db.activity.records import Work
 from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.network import exposure  # noqa: F401 - It declares exposed_port_ranges.
 from nova0.controller.services import Services
@@ -109,7 +111,8 @@ class Renewer:
         self._deliver(state := states.load(self._services))
         due_s = state.next_attempt() - time.time() if state.settings else POLL_INTERVAL_S
         if due_s <= 0:
-            with suppress(AcmeError):
+            with suppress(AcmeError), recorded(self._services.store, Work(action="certificate.renew")) as recording:
+                recording.is_external = True
                 self._renew(state)
         return max(0, min(due_s, REDELIVER_S if state.undelivered else POLL_INTERVAL_S))
 

@@ -11,7 +11,8 @@ import msgspec
 from nova0.alerting import alerter
 from nova0.alerting.alerter import Alerter, Destination, State
 from nova0.alerting.message import Item
-from nova0.controller.alerts import service
+from nova0.alerting.tracker import Record
+from nova0.controller.alerts import activity, service
 from nova0.controller.db.operation_tables import FactRow
 from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.errors import ApiError
@@ -95,8 +96,15 @@ class Monitor:
     def _save(self, state: State) -> bool:
         facts = {issues.RECORDS_FACT: state.records, service.DELIVERIES_FACT: state.deliveries}
         values = msgspec.to_builtins(facts)
+        current = msgspec.convert(values[issues.RECORDS_FACT], dict[str, Record])
+
+        def save() -> None:
+            activity.record_changes(issues.records(), current)
+            for name, value in values.items():
+                FactRow.put(name=name, value=value)
+
         try:
-            self._store.write(lambda: [FactRow.put(name=name, value=value) for name, value in values.items()])
+            self._store.write(save)
         except StoreUnavailable:  # The store has logged the cause, and the next poll reports it.
             return False
         return True

@@ -17,7 +17,7 @@ import bottle
 import msgspec
 
 from nova0 import log
-from nova0.controller.api import authentication, microversion, unimplemented
+from nova0.controller.api import activity, authentication, microversion, unimplemented
 from nova0.controller.api.cells import servers as cell_servers
 from nova0.controller.api.error_bodies import shape_of
 from nova0.controller.api.http import bodies, connections, request_ids
@@ -225,6 +225,7 @@ class Service:
         chosen, value = _choose(offered, body)
         if identity is not None and not _only_reads(chosen) and not chosen.path.startswith("/uplink/"):
             self._begin_trace(environ, chosen, context)
+        work = None if _only_reads(chosen) else activity.work_of(chosen, params, context, environ)
         context = self.authorized(chosen, context)
         value = self._checked_body(chosen, version, value)
         request = Request(
@@ -241,7 +242,14 @@ class Service:
             policy_applied=True,
             call=call_name(self.name, chosen.method, chosen.path, chosen.action),
         )
-        return _made(self._call(chosen, request, params), at(chosen.success, version) or 200)
+        success = at(chosen.success, version) or 200
+        if work is None:
+            return _made(self._call(chosen, request, params), success)
+        with activity.recorded_request(services.store, work) as recording:
+            response = _made(self._call(chosen, request, params), success)
+            if "nova0.forwarded" in environ or "path" in params:  # A cell or Heat has answered.
+                recording.forwarded(response.status_code, is_asynchronous="path" in params)
+        return response
 
     def _call(self, chosen: Route, request: Request, params: dict[str, str]) -> Any:
         """Call the handler. If the server in the path is in a cell, forward the request to that cell."""
@@ -255,6 +263,7 @@ class Service:
         except ServerInCell as error:
             if error.server.uuid != params.get("server_id"):
                 raise
+            request.environ["nova0.forwarded"] = True
             return cell_servers.forward(request, chosen, self.mount, error.server)
 
     def _begin_trace(self, environ: dict[str, Any], chosen: Route, context: RequestContext) -> None:

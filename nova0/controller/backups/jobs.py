@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from nova0.controller.backups import plans
 from nova0.controller.backups.tables import JobRow, PlanRow, PointRow
+from nova0.controller.db.activity import records
+from nova0.controller.db.activity.subjects import Subject
+from nova0.controller.db.activity.table import RUNNING
 from nova0.controller.db.base_table import now
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Topic, notify, steady_now
@@ -49,7 +52,10 @@ def enqueue(plan: PlanRow, kind: JobKind, cause: str, restore: Restore | None = 
             if cause == "request" and job.cause != cause:
                 JobRow.change({"uuid": job.uuid}, cause="joined")
             return job
-    return JobRow.create(plan_id=plan.id, kind=kind, cause=cause, restore=restore)
+    job = JobRow.create(plan_id=plan.id, kind=kind, cause=cause, restore=restore)
+    subject = Subject("cloud-backup-plan", plan.id, plan.destination)
+    records.add(f"cloud-backup.{kind}", subject, is_private=True, result=RUNNING, operation_id=job.uuid)
+    return job
 
 
 def begin(job: JobRow) -> None:
@@ -94,6 +100,7 @@ def finish(job: JobRow, report: Report) -> None:
     state = "failed" if report.errors else "done"
     ended = {"finished_at": now(), "finished_steady": steady_now()}
     JobRow.change({"uuid": job.uuid}, state=state, stage="", report=report, **ended)
+    records.end(job.uuid, state, "; ".join(filter(None, [report.summary, *report.errors[:3]])))
     if job.kind == "backup" and state == "done":
         PlanRow.change({"id": job.plan_id}, succeeded_at=now())
     history = JobRow.where("plan_id = ? AND kind = ? AND finished_at IS NOT NULL ORDER BY id", job.plan_id, job.kind)

@@ -13,6 +13,8 @@ from typing import Any
 import msgspec
 
 from nova0.controller.backups.tables import JobRow, PlanRow, PointRow
+from nova0.controller.db.activity import records
+from nova0.controller.db.activity.table import CANCELLED
 from nova0.controller.db.base_table import now
 from nova0.controller.db.identity_tables import CredentialRow
 from nova0.controller.db.store import Topic, notify
@@ -84,7 +86,9 @@ def remove(id: str) -> None:
 
 def pause() -> None:
     """Pause all plans of a database that is being restored, so that none replaces good backups with empty ones."""
-    JobRow.delete().where(JobRow.finished_at.is_null()).execute()
+    for job in JobRow.where("finished_at IS NULL"):
+        records.end(job.uuid, CANCELLED, "the database was restored")
+        job.delete_instance()
     PlanRow.update(is_paused=True).execute()
 
 
@@ -142,6 +146,8 @@ def _known(id: str) -> PlanRow:
 
 
 def _forget_history(id: str) -> None:
+    for job in JobRow.where("plan_id = ? AND finished_at IS NULL", id):
+        records.end(job.uuid, CANCELLED, "the plan was changed or removed")
     for table in (JobRow, PointRow):
         table.delete().where(table.plan_id == id).execute()
     notify(Topic.BACKUPS)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import subprocess
 import sys
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from functools import partial
 from typing import cast
 
@@ -36,6 +36,7 @@ class Runner:
     def __init__(self, services: Services, tasks: Tasks) -> None:
         self._services, self._store, self._tasks = services, services.store, tasks
         self._running: dict[str, gevent.Greenlet] = {}
+        self.worker_pids: set[int] = set()  # The calls of these processes on the local socket are not a person's.
         self._changed = Event()
         self._greenlet = gevent.Greenlet(self._loop)
 
@@ -101,7 +102,9 @@ class Runner:
             return "the plan's secrets cannot be decrypted: set its destination again with `nova0 backup-plan set`"
         process = subprocess.Popen(WORKER, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
         assert process.stdin and process.stdout
-        with process.stdin, process.stdout:  # The worker ends when its input is closed.
+        self.worker_pids.add(process.pid)
+        with ExitStack() as stack, process.stdin, process.stdout:  # The worker ends when its input is closed.
+            stack.callback(self.worker_pids.discard, process.pid)
             process.stdin.write(msgspec.json.encode(order) + b"\n")
             process.stdin.flush()
             for line in process.stdout:

@@ -21,6 +21,9 @@ from nova0.controller.compute.backup_coverage import Coverage
 from nova0.controller.compute.operations import save_volumes
 from nova0.controller.compute.operations.save_volumes import SAVE, SaveVolumes, Saving
 from nova0.controller.context import RequestContext
+from nova0.controller.db.activity import records
+from nova0.controller.db.activity.subjects import Subject
+from nova0.controller.db.activity.table import FAILED
 from nova0.controller.db.base_table import new_id, now
 from nova0.controller.db.compute_tables import BackupPlanRow, InstanceRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
@@ -194,6 +197,10 @@ def _run(plan_id: str, moment: float) -> int:
         if due and _is_idle(coverage, [rows[id] for id in due]) and not any(is_running(runs.get(id)) for id in due):
             for id, run in _begin(plan, coverage, [rows[id] for id in due]).items():
                 begun[id] = run | {"at": moment, "time": now(), "before": outcome(runs.get(id))}
+                if error := run.get("error"):  # It has no operation, which would have its own record.
+                    kind = "server" if isinstance(rows[id], InstanceRow) else "volume"
+                    subject = Subject(kind, id, rows[id].name or "", plan.project_id)
+                    records.add(f"{kind}.backup", subject, result=FAILED, detail=error)
             room -= copies
     if (runs | begun, sorted(pending - begun.keys())) != (plan.runs, plan.pending):
         BackupPlanRow.change({"id": plan.id}, runs=runs | begun, pending=sorted(pending - begun.keys()))

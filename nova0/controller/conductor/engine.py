@@ -22,6 +22,7 @@ from gevent.pool import Pool
 from nova0.controller.conductor import cancellation, kinds
 from nova0.controller.conductor.base import AT_ONCE, FenceLost, Operation, OperationContext, call_context
 from nova0.controller.conductor.execution import LEASE_S, NEVER, Execution, end_in_fault
+from nova0.controller.db.activity import recording
 from nova0.controller.db.base_table import placeholders
 from nova0.controller.db.operation_tables import AT_WORK, UNFINISHED, OperationRow
 from nova0.controller.db.sql.connection import DATABASE
@@ -219,6 +220,7 @@ class Engine:
 
     def _drive(self, row: OperationRow) -> None:
         log_request.set(call_context(row))
+        recording.continue_operation(row.parent or row.uuid)
         try:
             kind = _kind(row)
             if kind is None:

@@ -8,8 +8,9 @@ import re
 import time
 import uuid
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from contextvars import ContextVar
 from functools import cache, lru_cache
-from typing import Any, ClassVar, Self, cast
+from typing import Any, ClassVar, Protocol, Self, cast
 
 import msgspec
 import peewee
@@ -29,6 +30,22 @@ _STORED_AS_IS: dict[type, type] = {
     peewee.IntegerField: int,
     peewee.TextField: str,
 }
+
+
+class WriteWatcher(Protocol):
+    """Receives the writes of the running transaction, for the activity log."""
+
+    def before_delete(self) -> None:
+        """Read what a DELETE is about to remove."""
+
+    def wrote(self, table: type[Table], is_visible: bool) -> None:
+        """Note that rows have changed. `is_visible` is false for an UPDATE that is not published."""
+
+    def created(self, row: Table) -> None:
+        """Note a row that `Table.create` has inserted."""
+
+
+write_watcher: ContextVar[WriteWatcher | None] = ContextVar("write_watcher", default=None)
 
 
 class _TableDatabase(CurrentConnection):
@@ -70,11 +87,18 @@ class Table(peewee.Model):
         Handwritten SQL for a table that publishes must use this method. `updated` names the columns that an UPDATE
         sets. `returning` says that the statement ends with a RETURNING clause.
         """
-        publications = [one for one in cls.publishes if one.applies(updated, deleting)] if changes_wanted() else []
-        if not publications:
-            return cast(Result, DATABASE.execute_sql(sql, values))
-        sql += (", " if returning else " RETURNING ") + ", ".join(one.returned_columns(updated) for one in publications)
-        return publish_rows(publications, DATABASE.execute_sql(sql, values))
+        if (watcher := write_watcher.get()) and deleting:
+            watcher.before_delete()
+        publications = [one for one in cls.publishes if one.applies(updated, deleting)]
+        if publications and changes_wanted():
+            columns = ", ".join(one.returned_columns(updated) for one in publications)
+            sql += (", " if returning else " RETURNING ") + columns
+            result = publish_rows(publications, DATABASE.execute_sql(sql, values))
+        else:
+            result = cast(Result, DATABASE.execute_sql(sql, values))
+        if watcher and result.rowcount:
+            watcher.wrote(cls, bool(publications) or not updated)
+        return result
 
     @classmethod
     def one(cls, column: str, value: Any) -> Self | None:
@@ -127,6 +151,8 @@ class Table(peewee.Model):
         done = cls.write(written, _db_values(cls, values.items()), returning=returning)
         if numbered:
             values[meta.primary_key.name] = done.fetchone()[0] if returning else done.lastrowid
+        if watcher := write_watcher.get():
+            watcher.created(row)
         return row
 
     @classmethod

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from typing import Any, Self
+
 from peewee import AutoField, BooleanField, CharField, FloatField, IntegerField, TextField
 
+from nova0.controller.db.activity import records
 from nova0.controller.db.base_table import JsonField, Table, new_id, now
 
 AT_WORK = ("running", "undoing")  # of these there is one for a subject: a rule of the store
@@ -44,6 +47,21 @@ class OperationRow(Table):
 
     class Meta:
         table_name = "operation"
+
+    @classmethod
+    def create(cls, **columns: Any) -> Self:
+        """Insert the operation and its record in the activity log."""
+        row = super().create(**columns)
+        records.operation_began(row)
+        return row
+
+    @classmethod
+    def change(cls, where: dict[str, Any], **columns: Any) -> int:
+        """Update the operation. The update that ends it also gives its record the result."""
+        count = super().change(where, **columns)
+        if count and columns.get("finished_at") and "uuid" in where and "state" in columns:
+            records.end(where["uuid"], columns["state"], columns.get("error"))
+        return count
 
 
 OperationRow.add_index(

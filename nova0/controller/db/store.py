@@ -96,6 +96,8 @@ class Topic(Enum):
 
 
 _running: ContextVar[tuple[Store, Job]] = ContextVar("closure")
+# If a greenlet sets this function, it wraps each closure that the greenlet gives to `write`. See db/activity.
+around_write: ContextVar[Callable[[Any], Any] | None] = ContextVar("around_write", default=None)
 
 
 def after_commit(callback: Callable[[], None]) -> None:
@@ -191,6 +193,8 @@ class Store(ABC):
     def write(self, closure: Callable[[], T]) -> T:
         """Run in a transaction and return its result once committed. What it raises undoes it and is raised here;
         StoreUnavailable where the database takes nothing."""
+        if wrap := around_write.get():
+            closure = wrap(closure)
         with self.commits:
             return self._writer.submit(closure, since=time.monotonic(), after=[])
 

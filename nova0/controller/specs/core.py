@@ -6,10 +6,10 @@ SPEC = ServiceSpec(
     name="core",
     layer=0,
     apis=(Api("mesh", (Mount("/mesh/v1", ("api.mesh",)),), "api.error_bodies:mesh_shape", has_policy=False),),
-    tables=("db.operation_tables",),
+    tables=("db.operation_tables", "db.activity.table"),
     operations=("workflows", "recovery.operations"),
     events=(Events("quotas"), Events("hosts", is_for_admins=True), Events("operations")),
-    history=("operation", "outbox"),
+    history=("activity", "operation", "outbox"),
     periodic=(Every(3600, "health.data_files:scan"), Every(300, "recovery.copies:sweep")),
     checks=(
         Check("database", "health.tasks:database"),
@@ -24,5 +24,5 @@ SPEC = ServiceSpec(
         Check("retention", "health.dates:retention"),
         Check("missing_data", "recovery.missing:issues", has_offline_form=True),
     ),
-    plain="debt fact lease operation outbox",
+    plain="activity debt fact lease operation outbox",
 )

@@ -5,8 +5,11 @@ file; see DESIGN.md.
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from itertools import product
 from pathlib import Path
+from typing import Any
 
 import zmq
 
@@ -56,6 +59,10 @@ from nova0.mesh.trust.tombstones import COME_BACK, eviction_text, refuse_if_out
 LOG = logging.getLogger(__name__)
 
 
+def _unobserved(*call: Any) -> AbstractContextManager[object]:
+    return nullcontext()
+
+
 class NodeParts:
     """Those that need sockets exist from `make` on, the others from the beginning."""
 
@@ -70,6 +77,8 @@ class NodeParts:
             )
         self.dispatcher = dispatch.Dispatcher(self.node)
         self.tasks = self.dispatcher.watched
+        # Each call on the local socket runs in this context, which gets the UID, PID, method and arguments.
+        self.observe_local_call: Callable[[int, int, str, Any], AbstractContextManager[object]] = _unobserved
         this = self.this = ThisNode(settings, self.identity, lambda: self.dispatcher.topics)
         self.counts, self.info, self.chain = this.counts, this.info, this.chain
         self.loop_watchdog = LoopWatchdog(self.node, settings.stall_ms, self.counts.stalled)

@@ -171,7 +171,7 @@ class Client:
         write: Callable[[dict[str, Any]], None],
         agents: Sequence[Surface] = (),
     ) -> None:
-        self._node, self._write = node, write
+        self._node, self._write, self._uid, self._pid = node, write, uid, pid
         self._dispatcher = dispatch.Dispatcher(node.node)
         self._dispatcher.add(local_agent.LocalAgent(node, uid, pid, watching))
         for agent in agents:
@@ -206,7 +206,9 @@ class Client:
             ) from None
         running = dispatch.RunningCall(self._caller, lambda value: self._write({"progress": value}))
         try:
-            return dispatch.run(handler, running, encode(question.get("arguments") or {}))
+            arguments = question.get("arguments") or {}
+            with self._node.observe_local_call(self._uid, self._pid, method, arguments):
+                return dispatch.run(handler, running, encode(arguments))
         except RemoteError as error:
             if isinstance(error.__cause__, MeshError):  # the node's own word on others is what was asked for
                 raise error.__cause__ from None

@@ -23,6 +23,7 @@ const screens = () => ({
   backups: t("Backup plans"),
   keys: t("Keys"),
   quotas: t("Quotas"),
+  events: t("Events"),
 });
 const adminScreens = () => ({
   hosts: t("Hosts"),
@@ -30,7 +31,6 @@ const adminScreens = () => ({
   external: t("External networks"),
   doctor: t("Doctor"),
   alerts: t("Alerts"),
-  events: t("Events"),
   mesh: t("Mesh"),
   projects: t("Projects"),
   users: t("Users"),

@@ -6,6 +6,7 @@ import logging
 import re
 import time
 from collections.abc import Callable, Iterable
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from functools import cached_property
 from http import HTTPStatus
@@ -13,11 +14,14 @@ from typing import Any
 from urllib.parse import parse_qsl
 
 from nova0 import log
-from nova0.controller.api import authentication
+from nova0.controller.api import activity, authentication
 from nova0.controller.api.http import connections, request_ids
 from nova0.controller.auth.aws_policy.requester import Requester, RoleSession
 from nova0.controller.auth.tokens import Identity
 from nova0.controller.caller import Caller
+from nova0.controller.db.activity.recording import recorded
+from nova0.controller.db.activity.records import Work
+from nova0.controller.db.activity.subjects import Subject
 from nova0.controller.db.store import StoreDamaged, StoreUnavailable
 from nova0.controller.errors import ApiError, AwsError
 from nova0.controller.services import Services
@@ -48,6 +52,7 @@ class Message:
             context=authentication.context_of(None, self.request_id, ""), services=services, aws=Requester(environ)
         )
         self._began, self._is_traced = time.monotonic(), False
+        self._recording = ExitStack()
         log.request.set({"request_id": self.request_id})
 
     @cached_property
@@ -83,6 +88,14 @@ class Message:
             context, self._is_traced = self.caller.context, True
             traces.begin(self.request_id, context.project_id, context.traceparent, name, self._began)
 
+    def record(self, action: str, subject: Subject) -> None:
+        """Add the changes of the rest of this request to the activity log."""
+        actor = activity.actor_of(self.caller.context)
+        if session := self.caller.aws.session:
+            actor = actor._replace(name=session.arn)
+        work = Work(actor=actor, action=action, subject=subject, request=action, request_id=self.request_id)
+        self._recording.enter_context(recorded(self.services.store, work))
+
     def respond(
         self,
         start_response: Callable[..., Any],
@@ -93,7 +106,8 @@ class Message:
         try:
             if self.environ.get("nova0.disabled"):
                 raise AwsError("UnsupportedOperation", "This API is disabled: see the option [aws] apis.")
-            response = handle()
+            with self._recording:
+                response = handle()
         except Exception as error:  # noqa: BLE001 - The client gets a document, and the log gets the traceback.
             response = render_error(_api_error(error))
         status = f"{response.status} {HTTPStatus(response.status).phrase}"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import re
 from collections.abc import Callable, Iterable
 from typing import Any
 
@@ -13,6 +14,7 @@ from nova0.controller.api.http import bodies
 from nova0.controller.auth.aws_policy import user_names
 from nova0.controller.auth.aws_policy.requester import account_id
 from nova0.controller.caller import Caller
+from nova0.controller.db.activity.subjects import Subject
 from nova0.controller.ec2 import execution
 from nova0.controller.errors import ApiError, AwsError
 from nova0.controller.iam import registry as iam
@@ -35,6 +37,7 @@ _COMMON = [
     "Expires",
     "SecurityToken",
 ]
+_IDENTIFIER = re.compile(r"(?!AccessKey)[A-Za-z]+Id(\.1)?|(Group|InstanceProfile|Key|Role|User)Name")
 _AUTHENTICATION = {  # These are the codes of EC2 for the errors of `signing`.
     "AuthorizationHeaderMalformed": ("IncompleteSignature", 400),
     "InvalidAccessKeyId": ("AuthFailure", 401),
@@ -94,6 +97,7 @@ def _handle(message: Message) -> Response:
         action = execution.find(name)
         if not action.is_read:
             message.trace(f"EC2 {name}")
+            message.record(f"ec2.{name}", _subject(name, given))
         result = execution.execute(message.caller, region, action, shapes.parse(name, given))
         inner = f"<requestId>{request_id}</requestId>{shapes.render(name, result)}"
     else:
@@ -101,6 +105,12 @@ def _handle(message: Message) -> Response:
         inner = f"<{name}Result>{shapes.render(name, result) if result else ''}</{name}Result>"
         inner += f"<ResponseMetadata><RequestId>{request_id}</RequestId></ResponseMetadata>"
     return _document(message, f'<{name}Response xmlns="{NAMESPACES[service]}">{inner}</{name}Response>', 200)
+
+
+def _subject(name: str, given: dict[str, str]) -> Subject:
+    """Return the kind of resource in an action's name, and the first parameter that identifies a resource."""
+    names = (value for key, value in given.items() if _IDENTIFIER.fullmatch(key))
+    return Subject(re.sub("^[A-Z][a-z]+", "", name).lower(), name=next(names, ""))
 
 
 def _owner(name: str) -> str:
@@ -115,6 +125,7 @@ def _identity_result(message: Message, service: str, name: str, given: dict[str,
         return IDENTITY_ACTIONS[name][1](message.caller)
     if not iam.is_read(name):
         message.trace(f"IAM {name}")
+        message.record(f"iam.{name}", _subject(name, given))
     return iam.execute(message.caller, name, shapes.parse(name, given))
 
 

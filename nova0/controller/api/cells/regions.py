@@ -10,7 +10,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from nova0.controller.api import authentication
+from nova0.controller.api import activity, authentication
 from nova0.controller.api.cells import responses
 from nova0.controller.api.error_bodies import shape_of
 from nova0.controller.api.http import bodies, connections, request_ids
@@ -23,6 +23,7 @@ from nova0.controller.cells import paths, topology
 from nova0.controller.cells.parent import actions, copies
 from nova0.controller.cells.parent.client import Actor, CellUnreachable, Link
 from nova0.controller.context import RequestContext
+from nova0.controller.db.activity.records import Work
 from nova0.controller.db.store import StoreUnavailable
 from nova0.controller.errors import ApiError, BadRequest, NotFound, Unimplemented
 from nova0.controller.services import Services
@@ -80,7 +81,7 @@ def _answer(services: Services, found: re.Match[str], environ: dict[str, Any]) -
         raise BadRequest("The path must not contain '..'.")
     environ["CONTENT_TYPE"] = environ.get("CONTENT_TYPE") or "application/json"
     document = bodies.read_json(environ) if method == "POST" else None  # The body of an action selects its route.
-    route, context = _authorized(environ, f"/{api}{rest}", document, context)
+    holder, (route, context) = context, _authorized(environ, f"/{api}{rest}", document, context)
     body, forwarded = None, _FORWARDED_HEADERS
     if route and route.raw and method != "POST":
         body, forwarded = bodies.read_bytes(environ), forwarded | _RAW_HEADERS
@@ -102,7 +103,11 @@ def _answer(services: Services, found: re.Match[str], environ: dict[str, Any]) -
     target = quote(found[0].removeprefix(f"/cells/{link.name}").encode("latin-1")) + (f"?{query}" if query else "")
     headers = {name: environ[key] for key, name in forwarded.items() if key in environ}
     body = body if document is None else msgspec.json.encode(document)
-    response = link.request(method, target, body, actor=actor, headers=headers)
+    work = activity.work_of(route, {}, holder, environ) if route and method not in ("GET", "HEAD") else Work()
+    work.request = f"{method} {found[0]}"
+    with activity.recorded_request(services.store, work) as recording:
+        response = link.request(method, target, body, actor=actor, headers=headers)
+        recording.forwarded(response.status)
     if route and route.gives != "application/json" and response.status == 200:
         return Answer.private(response.body, is_text=response.headers.get("Content-Type", "").startswith("text/plain"))
     return responses.answer_of(link, response, root, registry.apis()[api].link_keys)

@@ -10,6 +10,8 @@ import uuid as uuids
 from dataclasses import dataclass
 
 from nova0.config import CONF
+from nova0.controller.db.activity import records
+from nova0.controller.db.activity.subjects import Subject
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import AggregateRow, ClaimRow, HostRow, InstanceRow
 from nova0.controller.db.operation_tables import DeferredCallRow
@@ -115,10 +117,13 @@ def host_of_binary(host: str, binary: str) -> HostRow:
 
 def set_status(row: HostRow, *, disabled: bool | None, reason: str | None, forced_down: bool | None) -> None:
     """None leaves as it is; enabling clears the reason."""
+    host = Subject("host", name=row.host)
     if disabled is not None:
         row.disabled, row.disabled_reason = disabled, reason if disabled else None
+        records.add("host.disable" if disabled else "host.enable", host, is_private=True)
     if forced_down is not None:
         row.forced_down = forced_down
+        records.add("host.fence" if forced_down else "host.unfence", host, is_private=True)
     row.generation += 1
     row.save()
     notify(Topic.HOSTS, row.host)

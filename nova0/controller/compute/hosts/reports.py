@@ -14,6 +14,9 @@ from peewee import fn
 from nova0.controller.compute import migrations
 from nova0.controller.compute.hosts import kept_copies, outdated_servers
 from nova0.controller.conductor import instance_actions, kinds
+from nova0.controller.db.activity import records
+from nova0.controller.db.activity.subjects import Subject
+from nova0.controller.db.activity.table import LOCAL
 from nova0.controller.db.base_table import now
 from nova0.controller.db.changes.batch import ADMINS
 from nova0.controller.db.changes.publication import publish
@@ -64,6 +67,7 @@ def host_reported(state: HostState) -> Reported:
     }
     if known is None:
         HostRow.create(host=state.host, **columns)
+        records.add("host.join", Subject("host", name=state.host))
         return Reported.NEW
     if any(known.state.get(name) != columns["state"][name] for name in capacity.FIELDS):
         columns["generation"] = known.generation + 1
@@ -261,6 +265,8 @@ def replay(row: InstanceRow, actions: list[LocalAction]) -> None:
             at = min(max(one.at, row.created_at), now())
             message = f"{row.host}: an operator {done} the server directly on the host"
             ActionRow.change({"id": recorded.id}, message=message, start_time=at, finish_time=at)
+            subject, actor = Subject("server", row.uuid, row.name, row.project_id), records.Actor(LOCAL, str(row.host))
+            records.add(f"server.{one.action}", subject, actor=actor, request_id=context.request_id, started_at=at)
 
 
 def _happened(action: str, row: InstanceRow, message: str) -> None:

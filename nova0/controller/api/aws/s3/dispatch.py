@@ -24,6 +24,7 @@ from nova0.controller.api.aws.s3 import (
 from nova0.controller.api.aws.s3.body import UNSIGNED, Body
 from nova0.controller.api.aws.s3.call import Call
 from nova0.controller.auth.aws_policy.requester import GUEST
+from nova0.controller.db.activity.subjects import Subject
 from nova0.controller.errors import ApiError, AwsError
 from nova0.controller.s3 import checksums, errors
 from nova0.controller.s3.tables import BucketRow
@@ -79,6 +80,7 @@ _UNSUPPORTED = (
     "session",
 )  # These must not list objects.
 _OTHER_PARAMETERS = ("AWSAccessKeyId", "Signature", "Content-Length", "x-id", "versionId")
+_RECORDED_METHODS = {"PUT": "update", "DELETE": "delete"}  # The activity log has buckets, but not their objects.
 _CHECKSUM = "x-amz-checksum-"
 _UNSIGNED_IN_V2 = {"encryption", "ownershipControls", "policyStatus", "publicAccessBlock"}
 _CONTROL_TAGS = re.compile("/v20180820/tags/arn:[^:]*:s3:::([^/]+)")
@@ -132,6 +134,10 @@ def _handle(message: Message, common: dict[str, str]) -> Response:
         found=found,
     )
     _check_headers(call)
+    if not key and (verb := _RECORDED_METHODS.get("PUT" if control and call.method == "POST" else call.method)):
+        setting = min(call.query.keys() & _SUBRESOURCES, default="tagging" if control else "")
+        verb = "create" if verb == "update" and not setting else verb
+        message.record(".".join(filter(None, ["bucket", setting, verb])), Subject("bucket", bucket, bucket))
     if control:
         return buckets.control_tags(call, [value for name, value in message.query if name == "tagKeys"])
     return _operation(message, call)(call)

@@ -1,5 +1,7 @@
 // Translated labels for server actions. The API names some actions differently in the history and in notifications.
+import { nova0 } from "../../api.js";
 import { t } from "../../language.js";
+import { useData } from "../../live.js";
 import { html } from "../../view.js";
 
 const labels = () => [
@@ -23,20 +25,20 @@ const labels = () => [
   [t("Unlock"), "unlock"],
   [t("Rebuild"), "rebuild"],
   [t("Resize"), "resize"],
-  [t("Confirm resize"), "confirmResize", "resize_confirm"],
-  [t("Revert resize"), "revertResize", "resize_revert"],
+  [t("Confirm resize"), "confirmResize", "resize_confirm", "confirm_resize"],
+  [t("Revert resize"), "revertResize", "resize_revert", "revert_resize"],
   [t("Migrate"), "migrate"],
-  [t("Live migration"), "live-migration", "live_migration"],
+  [t("Live migration"), "live-migration", "live_migration", "live_migrate"],
   [t("Evacuate"), "evacuate"],
   [t("Recover"), "recover"],
   [t("Save as an image"), "createImage", "snapshot"],
   [t("Take a snapshot"), "createSnapshot", "create_snapshot"],
   [t("Delete a snapshot"), "deleteSnapshot", "delete_snapshot"],
   [t("Restore a snapshot"), "restoreSnapshot", "restore_snapshot"],
-  [t("Restore a backup"), "restoreBackup", "restore_backup"],
+  [t("Restore a backup"), "restoreBackup", "restore_backup", "restore_plan_backup"],
   [t("Change shares"), "changeShares", "change_shares"],
   [t("Change the settings"), "changeSettings", "change_settings"],
-  [t("Back up"), "createBackup"],
+  [t("Back up"), "createBackup", "save_volumes"],
   [t("Set a password"), "changePassword", "change_password"],
   [t("Change CD"), "change_cdrom"],
   [t("Attach interface"), "attach_interface", "interface_attach"],
@@ -62,6 +64,7 @@ const serverSentences = (values) => ({
   power_off: t("{name} was stopped", values),
   reboot: t("{name} was restarted", values),
   rebuild: t("{name} was rebuilt", values),
+  update: t("{name} was updated", values),
   resize: t("{name} was resized or moved", values),
   live_migration: t("{name} was moved to another host", values),
   evacuate: t("{name} was recovered on another host", values),
@@ -82,7 +85,15 @@ export function describeEvent({ type, failed, name: given }) {
   return (hasSentence && serverSentences(values)[action]) || t("{name}: {action} finished", values);
 }
 
+/** Returns whether a notification of a rebuild belongs to the update of a container, which only the activity log says. */
+async function isUpdate({ type, serverId, requestId }) {
+  if (!type.startsWith("instance.rebuild.")) return false;
+  const { activity } = await nova0.get("/activity", { subject_id: serverId, request_id: requestId });
+  return activity.some((one) => one.action === "server.update_disk");
+}
+
 export function EventText({ event }) {
-  const [text, style] = [describeEvent(event), event.failed ? "error" : null];
+  const type = useData([], () => isUpdate(event), [event.id]).data ? event.type.replace("rebuild", "update") : event.type;
+  const [text, style] = [describeEvent({ ...event, type }), event.failed ? "error" : null];
   return event.serverId ? html`<a class=${style} href="#/servers/${event.serverId}/history/${event.requestId}">${text}</a>` : html`<span class=${style}>${text}</span>`;
 }

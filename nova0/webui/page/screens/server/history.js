@@ -6,6 +6,7 @@ import { useData } from "../../live.js";
 import { Table, timeColumn } from "../../table.js";
 import { html, useEffect, useState } from "../../view.js";
 import { Badge, Card, loaded, Tabs } from "../../widgets.js";
+import { actorOf, useActivity } from "../activity.js";
 import { actionLabel } from "./action_labels.js";
 
 function Steps({ server, requestId }) {
@@ -50,17 +51,21 @@ function Path({ server, requestId }) {
 export function History({ server, words: [requestId, view] }) {
   const path = `/servers/${server.id}/os-instance-actions`;
   const state = useData([{ kind: "servers", id: server.id }], () => compute.get(path, { limit: 50 }));
+  const records = useActivity({ subject_id: server.id }, [{ kind: "servers", id: server.id }]).data ?? [];
+  const recordOf = (action) => records.find((one) => one.request_id === action.request_id);
+  const label = (action) => actionLabel(recordOf(action)?.action === "server.update_disk" ? "update" : action.action);
   const link = (action) => `#/servers/${server.id}/history/${action.request_id}`;
   const columns = [
-    { title: t("Action"), cell: (one) => html`<a href=${link(one)}>${actionLabel(one.action)}</a>` },
+    { title: t("Action"), cell: (one) => html`<a href=${link(one)}>${label(one)}</a>` },
     timeColumn(t("Time"), (one) => one.start_time, ""),
+    { title: t("Actor"), isBelow: true, cell: (one) => recordOf(one) && actorOf(recordOf(one)) },
     { title: t("Result"), class: "wide", cell: (one) => one.message && html`<${Badge} tone="bad">${one.message}<//>` },
     { title: t("Request"), class: "wide", cell: (one) => html`<code>${one.request_id}</code>` },
   ];
   return loaded(state, ({ instanceActions: actions }) => {
     const open = actions.find((one) => one.request_id === requestId) ?? actions[0];
     const isPath = view === "path";
-    return html`${open && html`<${Card} title=${`${actionLabel(open.action)}, ${time(open.start_time)}`}>
+    return html`${open && html`<${Card} title=${`${label(open)}, ${time(open.start_time)}`}>
         <${Tabs} label=${t("Action details")} tabs=${[[link(open), t("Steps"), !isPath], [`${link(open)}/path`, t("Trace"), isPath]]} />
         <${isPath ? Path : Steps} key=${open.request_id} server=${server} requestId=${open.request_id} />
       <//>`}

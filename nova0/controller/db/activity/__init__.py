@@ -1,0 +1,1 @@
+"""The activity log: one record for each change by a person and for each unattended run. See DESIGN.md."""

@@ -1,0 +1,4 @@
+CREATE TABLE "activity" ("id" INTEGER NOT NULL PRIMARY KEY, "started_at" REAL NOT NULL, "finished_at" REAL, "actor_kind" VARCHAR(255) NOT NULL, "actor" VARCHAR(255) NOT NULL, "user_id" VARCHAR(255) NOT NULL, "project_id" VARCHAR(255) NOT NULL, "is_private" BOOLEAN NOT NULL, "action" VARCHAR(255) NOT NULL, "cause" VARCHAR(255) NOT NULL, "subject_kind" VARCHAR(255) NOT NULL, "subject_id" VARCHAR(255) NOT NULL, "subject" VARCHAR(255) NOT NULL, "result" VARCHAR(255) NOT NULL, "detail" TEXT NOT NULL, "request" VARCHAR(255) NOT NULL, "request_id" VARCHAR(255) NOT NULL, "operation_id" VARCHAR(255));
+CREATE INDEX "activity_operation_id" ON "activity" ("operation_id");
+CREATE INDEX "activity_project_id_id" ON "activity" ("project_id", "id");
+CREATE INDEX "activity_subject_id_id" ON "activity" ("subject_id", "id");
