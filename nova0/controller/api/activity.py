@@ -21,7 +21,7 @@ _NOT_CHANGES = re.compile(
     r"|^/(schedule|uplink)/|^/buckets/<name>/(content|objects) | os-(get|show)"
 )
 _PRIVATE = re.compile("^/(identity|key-manager)/|/os-keypairs")  # These concern a user rather than a project.
-_VERB_IN_PATH = re.compile(r"(add|remove)_.*|accept|cancel|(de|re)activate|import|restore|run|shell|test")
+_VERB_IN_PATH = re.compile(r"(add|remove)_.*|accept|cancel|(de|re)activate|(dis|en)able|import|restore|run|shell|test")
 _VERBS = {"POST": "create", "PUT": "update", "PATCH": "update", "DELETE": "delete"}
 _FILLERS = ("action", "actions", "lbaas", "qos", "NOVA0-SSO", "OS-FEDERATION", "OS-TRUST")
 

@@ -42,7 +42,7 @@ class WriteWatcher(Protocol):
         """Note that rows have changed. `is_visible` is false for an UPDATE that is not published."""
 
     def created(self, row: Table) -> None:
-        """Note a row that `Table.create` has inserted."""
+        """Note a row that `create` or `save` has inserted."""
 
 
 write_watcher: ContextVar[WriteWatcher | None] = ContextVar("write_watcher", default=None)
@@ -154,6 +154,12 @@ class Table(peewee.Model):
         if watcher := write_watcher.get():
             watcher.created(row)
         return row
+
+    def save(self, force_insert: bool = False, only: Any = None) -> Any:
+        result = super().save(force_insert, only)
+        if force_insert and (watcher := write_watcher.get()):
+            watcher.created(self)
+        return result
 
     @classmethod
     def put(cls, **columns: Any) -> None:
