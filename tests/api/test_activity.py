@@ -14,7 +14,7 @@ from nova0.controller.api import activity
 from nova0.controller.api.resource import route
 from nova0.controller.auth.expiry import EXPIRES_AT, written
 from nova0.controller.context import RequestContext
-from nova0.controller.db.activity import retention
+from nova0.controller.db.activity import recording, retention
 from nova0.controller.db.activity.table import ActivityRow
 from nova0.controller.db.identity_tables import RegionRow
 from nova0.controller.db.network_tables import NetworkRow
@@ -74,14 +74,18 @@ def test_a_change_needs_no_second_commit_and_a_refusal_or_a_read_none(cloud, com
     assert listed(stranger) == []
 
 
-def test_a_failure_after_a_commit_corrects_the_result_without_quoting_the_error(cloud, compute, monkeypatch):
+@pytest.mark.parametrize("outage", ["", "the disk is full"])
+def test_a_failure_after_a_commit_corrects_the_result_without_quoting_the_error(cloud, compute, monkeypatch, outage):
     def fail(caller, *arguments, **options):
         caller.store.write(lambda: NetworkRow.change({"id": compute.network_id}, description="half"))
+        cloud.store.unavailable = outage  # The next commit ends this.
         raise RuntimeError("s3cret")
 
     monkeypatch.setattr(networks, "delete", fail)
+    monkeypatch.setattr(recording, "RETRY_S", 0.01)
     start = newest(cloud)
     assert cloud.demo.delete(f"/network/v2.0/networks/{compute.network_id}").status_code == 500
+    wait_until(lambda: listed(cloud.demo)[0]["result"] == "failed")
     assert since(cloud.demo, start, ["action", "result", "detail"]) == [("network.delete", "failed", "RuntimeError")]
 
 

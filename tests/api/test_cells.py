@@ -301,3 +301,16 @@ def test_a_console_in_a_cell_ends_with_the_users_role_and_with_the_sites_consent
     assert_ends(lambda: ok(tree.top.admin.patch(f"/identity/v3/users/{user.user_id}", {"user": {"enabled": False}})))
     ok(tree.top.admin.delete(f"/v2.1/servers/{id}"), 204)
     tree.wait(id, "gone", http=tree.top.admin)
+
+
+def test_the_parent_records_what_it_forwards_and_the_cell_has_the_outcome(tree):
+    def last(http, count):
+        return [(one["action"], one["result"]) for one in ok(http.get(f"/nova0/v1/activity?limit={count}"))["activity"]]
+
+    id = tree.boot("west", name="logged")
+    ok(tree.act(id, "os-stop"), 202)
+    tree.wait(id, "SHUTOFF")
+    ok(tree.top.demo.post("/cells/west/network/v2.0/networks", {"network": {"name": "far"}}), 201)
+    expected = [("network.create", "done"), ("server.stop", "forwarded"), ("server.cell_boot", "done")]
+    assert last(tree.top.demo, 3) == expected
+    assert last(tree.clouds["west"].admin, 2) == [("network.create", "done"), ("server.stop", "done")]

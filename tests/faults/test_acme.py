@@ -164,6 +164,17 @@ def test_renewal_is_automatic_and_recovers_from_a_failure(machine, ca):
     wait_until(lambda: "not an executable file" in str(lab.ask("tls.status")["issues"]))
     ca.hook.chmod(0o755)
     wait_until(lambda: serial(ca.root, lab.port) not in (first, None) and not lab.ask("tls.status")["issues"])
+    cloud = lab.cloud()
+
+    def activity():
+        return {
+            (one["action"], one["actor_kind"], one["result"]) for one in cloud.get("nova0", "/activity")["activity"]
+        }
+
+    wait_until(
+        lambda: activity() >= {("certificate.renew", "system", result) for result in ("failed", "done")}, activity
+    )
+    assert ("certificate.configure", "local", "done") in activity()
 
 
 def test_a_stalled_or_failed_renewal_keeps_the_certificate(machine, ca):

@@ -65,7 +65,7 @@ def _named(route: Route, params: Mapping[str, str]) -> tuple[str, Subject]:
             part, variable = params.get(variable, ""), ""
         if variable:
             subject = subject or Subject(words[-1] if words else "", params.get(variable, ""))
-        elif part not in _FILLERS:
+        elif part and part not in _FILLERS:
             words.append(part if _VERB_IN_PATH.fullmatch(part) else singular(part.removeprefix("os-")))
     subject = subject or Subject(words[-1] if words else "")
     if route.action:

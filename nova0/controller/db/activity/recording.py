@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar
+
+import gevent
 
 from nova0.controller.db.activity import records
 from nova0.controller.db.activity.records import MAX_DETAIL_LENGTH, Transaction, Work
@@ -16,6 +18,7 @@ from nova0.controller.errors import ApiError
 from nova0.objects.fields import one_line
 
 T = TypeVar("T")
+RETRY_S, MAX_RETRIES = 10.0, 360  # A result is corrected later if the database is not writable.
 _UNKNOWN_OUTCOME = (500, 502, 504)  # With any other status, a request without a commit has changed nothing.
 # These tasks only carry out changes that have their own records. The operations that they begin are still recorded.
 _FOLLOWING_TASKS = (
@@ -72,13 +75,14 @@ class Recording:
 
     def finish(self, store: Store) -> None:
         """Write what the work's own transactions could not know. Most work needs no further commit."""
-        if self._has_own_records or not self.work.action or store.unavailable:
+        if self._has_own_records or not self.work.action:
             return
-        with suppress(StoreUnavailable):  # The store has logged the cause.
-            if (row := self._row) and (self.error or self.work.result != row.result):
-                store.write(lambda: ActivityRow.change({"id": row.id}, finished_at=now(), **self._outcome()))
-            elif not row and self.is_external:
-                store.write(partial(self._run, lambda: None, is_forced=True))
+        if (row := self._row) and self._outcome()["result"] != row.result:
+            change = partial(ActivityRow.change, {"id": row.id}, finished_at=now(), **self._outcome())
+            if store.unavailable or not _written(store, change):
+                gevent.spawn(_retry, store, change)
+        elif not row and self.is_external and not store.unavailable:
+            _written(store, partial(self._run, lambda: None, is_forced=True))
 
     def _outcome(self) -> dict[str, str]:
         detail = one_line(self.error)[:MAX_DETAIL_LENGTH]
@@ -105,12 +109,27 @@ class Recording:
     def _write_general_record(self, transaction: Transaction) -> None:
         work, row = self.work, self._row
         if row is None:
-            columns = {"started_at": work.started_at, **self._outcome()}
+            columns: dict[str, Any] = {"started_at": work.started_at, **self._outcome()}
             row = records.add(work.action, transaction.found_subject(), is_private=work.is_private, **columns)
             after_commit(partial(setattr, self, "_row", row))
         elif not row.subject_id and (subject := transaction.found_subject()).id:
             ActivityRow.change({"id": row.id}, **records.columns_of(subject, work.actor, work.is_private))
             after_commit(partial(setattr, row, "subject_id", subject.id))
+
+
+def _written(store: Store, closure: Callable[[], object]) -> bool:
+    with suppress(StoreUnavailable):  # The store has logged the cause.
+        store.write(closure)
+        return True
+    return False
+
+
+def _retry(store: Store, closure: Callable[[], object]) -> None:
+    with suppress(RuntimeError):  # The store was closed.
+        for _ in range(MAX_RETRIES):
+            gevent.sleep(RETRY_S)
+            if _written(store, closure):
+                return
 
 
 @contextmanager

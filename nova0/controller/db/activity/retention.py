@@ -48,7 +48,8 @@ def expire(store: Store, today: float, between: Callable[[], object] = lambda: N
         groups = table.select(table.project_id, table.actor_kind).group_by(table.project_id, table.actor_kind)
         return list(groups.having(peewee.fn.COUNT(table.id) > CONF.activity_records).tuples())
 
-    for find in (old, *(partial(_surplus, *group) for group in store.read(crowded))):
+    finders: list[Callable[[], list[int]]] = [old, *(partial(_surplus, *group) for group in store.read(crowded))]
+    for find in finders:
         while ids := store.read(find):
             store.write(partial(_delete, ids))
             between()
