@@ -205,7 +205,7 @@ class Lists:
         found = [msgspec.json.decode(self.get(listing, start, limit))]
         for key in listing.markers.split("."):
             found = [item for one in found for item in (one[key] if isinstance(one[key], list) else [one[key]])]
-        return [re.split("[/:]", one)[-1] for one in found]  # Some APIs show an ID after a URL or a region.
+        return [re.split("[/:]", str(one))[-1] for one in found]  # Some APIs show an ID after a URL or a region.
 
     def first_markers(self, listing: Listing, count: int) -> list[str]:
         """Return the markers of the first `count` items, which can take several pages."""
@@ -232,7 +232,7 @@ class _Filler:
         self._compute()
         self._volumes()
         self._balancers()
-        self._add(ActivityRow, action="network.create")
+        self._add(ActivityRow, action="network.create", subject=self._each("n{}-{}"))
         self._add(SecretRow, creator_id=self._user_id)
         self._add(ContainerRow, creator_id=self._user_id, type="generic")
         variables = {"<server_id>": self._server_id, "<project_id>": self._project_id}
