@@ -47,6 +47,8 @@ class Pool(msgspec.Struct, frozen=True, kw_only=True):
     extends_online: bool = False
     shared: Word = ""  # the same on all hosts that name one Ceph pool or iSCSI portal
     trouble: Line = ""  # why it takes nothing now, with the remedy
+    # A Ceph pool can be unreachable, down, degraded, full or nearly_full. A newer host may report other words.
+    states: Annotated[tuple[Word, ...], Meta(max_length=16)] = ()
 
     @property
     def has_luns(self) -> bool:

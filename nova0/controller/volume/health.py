@@ -33,7 +33,9 @@ def failed_pools(services: Services) -> list[Issue]:
     for host, pools in services.store.read(lambda: host_records.reported("pools")).items():
         with suppress(msgspec.MsgspecError):  # `nova0 doctor` names a host whose report cannot be read.
             failed = [one for one in msgspec.convert(pools, list[_Pool]) if one.trouble]
-            found += [Issue(host, one.trouble, FAILED_POOL_REMEDY, key=one.backend) for one in failed]
+            for one in failed:
+                title = f"Pool {one.backend} on {host} accepts no volumes"
+                found.append(Issue(host, one.trouble, FAILED_POOL_REMEDY, key=one.backend, title=title))
     return found
 
 
@@ -50,6 +52,7 @@ def blocked_luns(services: Services) -> list[Issue]:
             f"may still write to the iSCSI volume {id}",
             f"start it, or power it off and run `nova0 fence {host}`",
             key=id,
+            title=f"Volume {id} is blocked: the unreachable host {host} may still write to it",
         )
         for id, host in blocked
         if not services.hosts.is_alive(host)
@@ -71,5 +74,8 @@ def _key_issues(state_dir: Path, samples: tuple[str, ...], period: object) -> li
     try:
         wrapping.verified(state_dir, list(samples))
     except wrapping.Locked as error:
-        return [Issue("controller", "encrypted volumes and secrets are locked", error.reason, key="locked")]
+        title = "Encrypted volumes and secrets are locked: the master key is unavailable"
+        return [
+            Issue("controller", "encrypted volumes and secrets are locked", error.reason, key="locked", title=title)
+        ]
     return []

@@ -115,6 +115,7 @@ SPEC = ServiceSpec(
     history=("volume_usage",),
     checks=(
         Check("volumes", "volume.health:failed_pools", has_offline_form=True),
+        Check("ceph", "volume.ceph_health:issues", concerns_servers=True),
         Check("master_key", "volume.health:locked_keys"),
         Check("iscsi", "volume.health:blocked_luns"),
     ),

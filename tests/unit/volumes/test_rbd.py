@@ -229,6 +229,7 @@ def test_a_ceph_that_is_away_is_a_trouble_and_stops_nothing_else(lab, cluster, m
     os.kill(cluster.monitor.pid, signal.SIGSTOP)
     try:
         wait_until(lambda: "ceph -s" in lab.conductor.reports[-1].pools[0].trouble, timeout_s=120)
+        wait_until(lambda: lab.pool().states == ("unreachable",), timeout_s=120)
         with gevent.Timeout(4):
             lab.restart()
             assert lab.pool().trouble
@@ -238,6 +239,43 @@ def test_a_ceph_that_is_away_is_a_trouble_and_stops_nothing_else(lab, cluster, m
         os.kill(cluster.monitor.pid, signal.SIGCONT)
     wait_until(lambda: lab.conductor.reports[-1].pools[0].total_gb, timeout_s=120)
     does(lab.attach(volume), "read 0 512")
+
+
+@pytest.mark.full
+def test_a_full_degraded_or_stopped_ceph_is_reported(lab, cluster, monkeypatch):
+    def after(*commands):
+        for command in commands:
+            cluster.run("ceph", "osd", *command.split())
+
+    def reported(*states):
+        def last():
+            return lab.conductor.reports[-1].pools[0].states
+
+        wait_until(lambda: last() == states, last, timeout_s=120)
+
+    monkeypatch.setattr(driver, "LOOK_S", 1.0)
+    volume = lab.create()
+    does(lab.attach(volume), "write 0 32M")
+    lab.export(volume)
+    reported()
+    try:
+        after("set-nearfull-ratio 0.001")
+        reported("nearly_full")
+        after("set-backfillfull-ratio 0.0015", "set-full-ratio 0.002")
+        reported("full")
+    finally:
+        after("set-full-ratio 0.95", "set-backfillfull-ratio 0.9", "set-nearfull-ratio 0.85")
+    try:
+        after("pool set volumes size 2", "pool set volumes min_size 1")
+        reported("degraded")
+        after("set noup", "down 0")
+        reported("down")
+    finally:
+        after("unset noup")
+        cluster.run("ceph", "config", "set", "mon", "mon_allow_pool_size_one", "true")
+        after("pool set volumes size 1 --yes-i-really-mean-it")
+    reported()
+    lab.ready()
 
 
 @long

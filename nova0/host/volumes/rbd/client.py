@@ -31,6 +31,7 @@ import rbd  # type: ignore[import-not-found]
 CONNECT_S, ANSWER_S = 5, 20
 BLOCKLIST_S = 30 * 86400.0  # a connection outlives its ticket, for as long as its process keeps trying
 MOMENT = "copy-"  # begins the name of a snapshot that is there for as long as a copy takes
+MAX_MAPPED_GROUPS = 256  # Each placement group costs a request, and this many have met every OSD of a small cluster.
 MONITOR_CAPS = "allow service mon r, allow service osd r"
 
 
@@ -119,6 +120,35 @@ class Ceph:
         total = min(used + free, pool["quota_max_bytes"] or used + free)
         return total, min(free, max(0, total - used) if counted else total)
 
+    def states(self) -> list[str]:
+        """Return the worse of down and degraded, and of full and nearly_full, if they apply to this pool.
+
+        Only the monitors are asked, because the OSDs of such a pool may not answer. A manager is not required.
+        """
+        osds, checks = self.ask("osd dump"), self.ask("health", detail="detail")["checks"]
+        pool = next(one for one in osds["pools"] if one["pool_name"] == self.pool)
+        flags = {*pool["flags_names"].split(","), *osds["flags"].split(",")}
+        copies = pool["size"]
+        if not all(one["up"] for one in osds["osds"]) or len(osds["osds"]) < copies:
+            up = {one["osd"] for one in osds["osds"] if one["up"]}
+            groups = (f"{pool['pool']}.{number:x}" for number in range(min(pool["pg_num"], MAX_MAPPED_GROUPS)))
+            copies = min(len(up.intersection(self.ask("pg map", pgid=one)["acting"])) for one in groups)
+
+        def names_pool(check: str) -> bool:
+            details = checks.get(check, {}).get("detail", [])
+            return any(one["message"].startswith(f"pg {pool['pool']}.") for one in details)
+
+        found = []
+        if copies < pool["min_size"] or "pausewr" in flags or names_pool("PG_AVAILABILITY"):
+            found.append("down")
+        elif copies < pool["size"] or "MON_DOWN" in checks or names_pool("PG_DEGRADED"):
+            found.append("degraded")
+        if flags & {"full", "full_quota"}:
+            found.append("full")
+        elif flags & {"nearfull", "backfillfull"}:
+            found.append("nearly_full")
+        return found
+
     def look(self, seen: list[str]) -> dict[str, Any]:
         """The pool's facts. Notes the clients of all its exports: one that is cut off later is in no list of Ceph's."""
         now = [f"{user} {address}" for address, user in self.sessions().items() if user.startswith("nova0_")]
@@ -131,7 +161,7 @@ class Ceph:
             marks.put({secrets.token_hex(16): None})
         total, free = self.capacity()
         shared = f"{self.cluster.get_fsid()}:{self.objects.get_pool_id()}:{min(marks.values)}"
-        return {"total": total, "free": free, "shared": shared, "seen": now}
+        return {"total": total, "free": free, "shared": shared, "seen": now, "states": self.states()}
 
 
 class Record:

@@ -35,6 +35,7 @@ PROGRAMS = {"rbd": "ceph-common", "qemu-img": "qemu-utils", "setpriv": "util-lin
 LOOK_S = 10.0  # between two looks at the pool and its clients
 OPENING_LOOK_S, OPENING_S = 2.0, 20.0  # and for how long after an export was handed out
 FIRST_LOOK_S = 3.0  # for which the host's start waits
+STATES_TIMEOUT_S = 15.0
 REMOVE_S = 86400.0  # each request in it has its own time-out
 
 
@@ -48,7 +49,7 @@ class RbdVolumeDriver(VolumeDriver):
         self._ceph, self._locks = CephPool.of(argument), Locks()
         self._generations: dict[str, int] = {}
         self._untidy: set[str] = set()
-        self._facts: dict[str, Any] = {"total": 0, "free": 0, "shared": "", "seen": []}
+        self._facts: dict[str, Any] = {"total": 0, "free": 0, "shared": "", "seen": [], "states": []}
         self._trouble = "Ceph has not answered yet: see `ceph -s`"
         self._looked_at, self._opening_until = 0.0, 0.0
         self._looking: gevent.Greenlet | None = None
@@ -97,7 +98,7 @@ class RbdVolumeDriver(VolumeDriver):
             self._looking.kill()
 
     def pool(self) -> Pool:
-        if self._trouble and not self._facts["shared"]:
+        if self._trouble and not (self._facts["shared"] or self._facts["states"]):
             raise VolumeError(self._trouble)
         return Pool(
             backend=self.backend,
@@ -107,6 +108,7 @@ class RbdVolumeDriver(VolumeDriver):
             extends_online=True,
             shared=self._facts["shared"],
             trouble=self._trouble and one_line(f"pool {self.backend}: {self._trouble}"),
+            states=tuple(self._facts["states"]),
         )
 
     def admit(self, volume: Volume) -> None:
@@ -167,8 +169,16 @@ class RbdVolumeDriver(VolumeDriver):
             self._facts, self._trouble = self._ceph.ask("look", seen=self._facts["seen"]), ""
         except (VolumeError, NoSpace, OSError) as error:
             self._trouble = getattr(error, "message", None) or f"{error}: see `nova0 doctor`"
+            self._facts["states"] = self._states_from_monitors()
         finally:
             self._looked_at = time.monotonic()
+
+    def _states_from_monitors(self) -> list[str]:
+        """Ask why the pool does not answer. A Ceph that has never answered is more likely to be misconfigured."""
+        try:
+            return list(self._ceph.ask("states", within_s=STATES_TIMEOUT_S))
+        except (VolumeError, NoSpace, OSError):
+            return ["unreachable"] if self._facts["shared"] or self._facts["states"] else []
 
     def _change(self, action: str, volume_id: str, **arguments: Any) -> Any:
         """One at a time: a second process would blocklist the first."""
