@@ -16,11 +16,14 @@ from oslo_config import cfg
 from nova0.config import CONF, declare
 from nova0.host.guests.guests import Guests
 from nova0.host.guests.lease import is_evacuated_automatically
+from nova0.host.virt import capabilities
 from nova0.mesh.bus import Bus
 from nova0.mesh.errors import MeshError
+from nova0.objects.capabilities import MOUNT, NO_VOLUMES, Operation
+from nova0.objects.errors import NotSupported
 from nova0.objects.fields import one_line
 from nova0.objects.host import MOST_SELF_FENCED, SelfFence, Trouble
-from nova0.objects.instance import opts_in
+from nova0.objects.instance import HA_PROPERTY, Instance, opts_in
 from nova0.objects.states import PowerState
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import ConductorAPI
@@ -53,7 +56,7 @@ class SelfFencing:
         self._guests, self._lease, self._bus, self._regained = guests, guests.lease, bus, regained
         self._started, self._votes = clock.ticks(), dict[str, float]()
         self._voters: tuple[str, ...] = ()
-        self._failure, self._notes_cuts = "", True
+        self._failure, self._notes_cuts, self._has_watchdog = "", True, True
         self._greenlet: gevent.Greenlet | None = None
 
     def open(self) -> None:
@@ -78,16 +81,42 @@ class SelfFencing:
         return 0 if CONF.self_fence_s else len(self._opting_in())
 
     def troubles(self) -> list[Trouble]:
-        remedy = "fix the cause, or set self_fence_s = 0"
         found = [
-            Trouble(what=one_line(f"the host can't fence itself: {self._failure}"), remedy=remedy, key="cannot fence")
-        ] * bool(self._failure)
-        for instance in (record.instance for record in self._guests.records.all()):
-            if opts_in(instance.metadata, CONF.auto_evacuate) and not instance.root_outlives_host:
-                what = f"server {instance.name} is not evacuated automatically, because its disk is on local storage"
-                remedy = "migrate it to a host with shared_storage_path"
-                found.append(Trouble(what=one_line(what), remedy=remedy, server=instance.uuid, key="not evacuated"))
-        return found
+            self._not_evacuated(instance)
+            for instance in (record.instance for record in self._guests.records.all())
+            if opts_in(instance.metadata, CONF.auto_evacuate) and not instance.root_outlives_host
+        ]
+        if not self._failure:
+            return found
+        remedy = "set self_fence_s = 0 on this host, and run `nova0 down` and `nova0 up` there"
+        failure = Trouble(
+            what=one_line(f"the host can't fence itself: {self._failure}"),
+            remedy=f"fix the cause, or {remedy}" if self._has_watchdog else remedy,
+            key="cannot fence",
+            title=f"Host {self._guests.host} cannot fence itself",
+        )
+        return [failure, *found]
+
+    def _not_evacuated(self, instance: Instance) -> Trouble:
+        """Describe a server that opts in with a local root disk, and advise only what its driver supports."""
+        driver = capabilities.of(type(self._guests.driver.for_server(instance)))
+        cause = "its disk is on local storage"
+        if Operation.EVACUATE in driver.operations and Operation.SHARED_STORAGE in driver.operations:
+            remedy = "migrate it to a host with shared_storage_path"
+        elif Operation.EVACUATE in driver.operations and driver.volume_kind not in (MOUNT, NO_VOLUMES):
+            remedy = "create it again with its root disk on a volume"
+        else:
+            cause = driver.refusal("that")
+            remedy = f"run `openstack server set --property {HA_PROPERTY}=False {instance.uuid}`"
+            if Operation.BACKUP in driver.operations:
+                remedy = f"protect it with `nova0 backup-plan add {instance.uuid}`, and {remedy}"
+        return Trouble(
+            what=one_line(f"server {instance.name} is not evacuated automatically, because {cause}"),
+            remedy=remedy,
+            server=instance.uuid,
+            key="not evacuated",
+            title=one_line(f"Server {instance.name} would not survive the loss of its host"),
+        )
 
     def _opting_in(self) -> set[str]:
         return {record.uuid for record in self._guests.records.all() if is_evacuated_automatically(record.instance)}
@@ -109,6 +138,7 @@ class SelfFencing:
         try:
             step()
         except Exception as error:  # noqa: BLE001 - told, and tried again: guests depend on this loop
+            self._has_watchdog &= not isinstance(error, NotSupported)
             return getattr(error, "message", "") or f"{type(error).__name__}: {error}"
         return ""
 
