@@ -7,9 +7,11 @@ from __future__ import annotations
 
 import argparse
 import copy
+import errno
 import http.client
 import json
 import os
+import socket
 import ssl
 import sys
 from collections.abc import Iterator
@@ -27,6 +29,7 @@ COMPUTE_MICROVERSION = "2.37"
 VOLUME_MICROVERSION = "3.66"
 LOGIN_KEY = "nova0_login"  # An entry that `nova0 login` has written has the cloud's URL under this key.
 UPLOADED_WITHIN_S = 600.0  # the last byte may wait for a slow disk, and for a look into the image
+_LOST_ROUTE = (errno.EHOSTUNREACH, errno.EHOSTDOWN, errno.ENETUNREACH, errno.ENETDOWN)  # on an open connection
 
 
 class NotFound(Failure):
@@ -234,19 +237,26 @@ class Cloud:
         except ssl.SSLCertVerificationError as error:
             why = error.verify_message or error.reason
             raise Failure(f"{url}: the certificate is not trusted (check cacert in clouds.yaml): {why}") from error
+        except (ConnectionError, ssl.SSLEOFError) as error:
+            raise self._absent(url, error) from error
         except ssl.SSLError as error:
             raise Failure(
                 f"{url}: the TLS connection failed ({error.reason}): check auth_url of {self.name}"
             ) from error
-        except ConnectionError as error:
-            where = urlsplit(url)
-            away = f"cannot connect to {where.scheme}://{where.netloc}"
-            raise NoCloud(f"{away}: is the controller up? `nova0 up` starts it") from error
         except TimeoutError as error:
             timeout_s = more.get("within_s", READ_WITHIN_S)
             raise NoCloud(f"{url} did not answer within {timeout_s:.0f} s: see the controller's log") from error
         except (OSError, ValueError, http.client.HTTPException) as error:
+            if getattr(error, "errno", None) in _LOST_ROUTE:
+                raise self._absent(url, error) from error
             raise Failure(f"{url}: {error}: check auth_url of {self.name} in clouds.yaml") from error
+
+    def _absent(self, url: str, error: Exception) -> NoCloud:
+        where = urlsplit(url)
+        advice = "is the controller up? `nova0 up` starts it"
+        if isinstance(error.__cause__, socket.gaierror):
+            advice = f"its name cannot be resolved: check the DNS server, and auth_url of {self.name} in clouds.yaml"
+        return NoCloud(f"cannot connect to {where.scheme}://{where.netloc}: {advice}")
 
     def _check(self, answer: Answer, what: str) -> None:
         if answer.status_code < 400:

@@ -93,7 +93,10 @@ class HttpClient:
         return made
 
     def dial(self, scheme: str, place: str) -> http.client.HTTPConnection:
-        """A connection of the caller's own, over which nothing was said yet. Raises OSError."""
+        """A connection of the caller's own, over which nothing was said yet.
+
+        Raises TimeoutError, ssl.SSLError, OSError for the CA file, and ConnectionError for any other failure.
+        """
         host = place.rpartition("@")[2]
         if scheme == "https":
             made: http.client.HTTPConnection = http.client.HTTPSConnection(
@@ -101,7 +104,12 @@ class HttpClient:
             )
         else:
             made = http.client.HTTPConnection(host, timeout=CONNECT_WITHIN_S, blocksize=BLOCK_BYTES)
-        made.connect()
+        try:
+            made.connect()
+        except OSError as error:
+            if isinstance(error, (TimeoutError, ssl.SSLError)):
+                raise
+            raise ConnectionError(*error.args) from error  # There is no route, or the name cannot be resolved.
         return made
 
     def _trust(self) -> ssl.SSLContext:

@@ -198,10 +198,10 @@ def _controllers(members: list[dict[str, Any]]) -> list[dict[str, Any]]:
 
 
 def _answering(node: Any, members: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """The controllers that answer now: one that has just died is still called up for some seconds."""
+    """The controllers that lead and answer now: one that has just died is still called up for some seconds."""
     found = []
     for controller in _controllers(members):
-        if controller["status"] in _HEARD:
+        if controller["status"] in _HEARD and "conductor" in controller["topics"]:
             with suppress(MeshError):
                 node.ping(controller["node"], timeout_s=ANSWERS_WITHIN_S)
                 found.append(controller)
@@ -213,4 +213,6 @@ def _client(controller: dict[str, Any]) -> str:
 
 
 def _who(controllers: list[dict[str, Any]]) -> str:
+    if controllers[1:]:
+        return "the leading controller"
     return f"the controller {controllers[0]['host']}" if controllers else "the controller"
