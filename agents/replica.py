@@ -18,7 +18,7 @@ from nova0.mesh.node import Node
 from nova0.mesh.streams.files import FileOffer
 from nova0.mesh.surface import every
 from nova0.mesh.trust.keys import public_of_secret
-from nova0.objects.redundancy import Inheritance, StoreCopy
+from nova0.objects.redundancy import MISSED_ROTATION, Inheritance, StoreCopy
 from nova0.replica import keys, store_copy
 from nova0.replica.directory import Directory
 from nova0.replica.store_copy import Record
@@ -87,7 +87,17 @@ class ReplicaAgent(_DataFiles, BackupFiles, ReplicaAPI):
             age_s=clock.since(taken if mark == record.mark else record.taken),
             missing_files=missing,
             epoch=epoch,
+            obstacle=self._obstacle(record),
         )
+
+    def _obstacle(self, record: Record) -> str:
+        """Return why the promotion of a complete copy would fail, or ""."""
+        assert record.keys
+        identity = self._node.identity
+        # A former controller keeps its certificate, so its promotion signs nothing.
+        if "controller" not in identity.certificate.roles and keys.signer(record.keys) not in identity.signers.signers:
+            return MISSED_ROTATION
+        return "" if self._files.current(record).exists() else "the database file of its copy is missing"
 
     def begin(self, store_id: str) -> None:
         with self._lock:
@@ -148,7 +158,7 @@ class ReplicaAgent(_DataFiles, BackupFiles, ReplicaAPI):
 
                 self._watch = ControllerWatch(self._node.host, self._files)
             if self._watch and not (status is Status.UP and self._watch.alerter.is_idle):
-                self._watch.update(record, status)
+                self._watch.update(record, status, is_usable=bool(record.keys) and not self._obstacle(record))
             return f"the controller is {status}"
 
     def _record(self, controller: str) -> Record:

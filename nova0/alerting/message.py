@@ -29,6 +29,7 @@ class Item(Struct, frozen=True, kw_only=True):
     since: float = 0.0
     until: float | None = None
     flapping: bool = False
+    title: str = ""
 
 
 class Message(Struct, frozen=True, kw_only=True):

@@ -15,7 +15,7 @@ import msgspec
 from nova0.mesh.errors import Busy
 from nova0.mesh.membership import joining
 from nova0.mesh.node import Node
-from nova0.objects.redundancy import Redundancy
+from nova0.objects.redundancy import Problem, Redundancy
 from nova0.system.threads import offload
 
 DELEGATED_ROLES = ("member", "operator")
@@ -31,6 +31,7 @@ class MeshProxy:
         self._at_work = 0
         self.redundancy: Callable[[], Redundancy] = Redundancy
         self.store_problem: Callable[[], str] = str
+        self.api_problem: Callable[[], Problem | None] = lambda: None
         self.task_problems = node.tasks.problems_by_key
 
     def call(

@@ -24,7 +24,7 @@ from nova0.controller.hosts.status import HostStatus as HostStatus
 from nova0.controller.quota.images import Uploads
 from nova0.metrics import Family
 from nova0.objects.diagnostics import Check, Diagnostics, HostLoad
-from nova0.objects.redundancy import Redundancy
+from nova0.objects.redundancy import Problem, Redundancy
 from nova0.objects.share import Share
 from nova0.objects.states import ConsoleKind
 from nova0.relay import End
@@ -122,6 +122,10 @@ class Mesh(Protocol):
     @property
     def task_problems(self) -> Callable[[], dict[str, str]]:
         """A function that describes the controller's background tasks that need an administrator."""
+
+    @property
+    def api_problem(self) -> Callable[[], Problem | None]:
+        """A function that returns why this controller cannot open the ports of the API, or None."""
 
     @property
     def store_problem(self) -> Callable[[], str]:

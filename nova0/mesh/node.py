@@ -47,6 +47,11 @@ class Node(NodeParts, Bus):
             self._hear(type(agent).topic)
             self.presence.announce()
 
+    @property
+    def metrics_error(self) -> str:
+        """Return why the port of the option `metrics_listen` is closed, or ""."""
+        return self.metrics_server.error if self.metrics_server else ""
+
     def serve_locally(self, agent: Surface) -> None:
         """Offer an agent's methods as TOPIC.METHOD on the local socket only. There, SELF is root or the node's user."""
         if self._local is not None:
@@ -97,7 +102,7 @@ class Node(NodeParts, Bus):
         if self._local is not None:
             self._local.start()
         if self.metrics_server is not None:
-            self.metrics_server.start()
+            self.metrics_server.start_or_retry(self.tasks)
         self.dispatcher.start_timers()
         LOG.info(
             "%s: up at %s, start counter %d, RPC port %d, join port %d",

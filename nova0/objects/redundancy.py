@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
@@ -10,6 +11,7 @@ from nova0.objects import state_files
 from nova0.objects.fields import HostName, Line, Word
 
 MAX_STANDBY_AGE_S = 10.0
+MISSED_ROTATION = "its copy has a signer key that was dropped in a rotation"
 DataFile = Annotated[str, Meta(pattern=rf"\A(?:{state_files.DATA_PATTERN})\Z")]
 Shard = Annotated[str, Meta(pattern=rf"\A(?:{state_files.SHARD_PATTERN})\Z")]
 Timestamp = Annotated[int, Meta(ge=0, le=2**33)]
@@ -38,6 +40,7 @@ class StoreCopy(Struct, frozen=True, kw_only=True):
     age_s: float | None = None
     missing_files: int = 0
     epoch: int = 0  # The latest epoch that the machine has seen.
+    obstacle: Line = ""  # This is the reason why a promotion would fail although the copy is complete.
 
 
 class StandbyStatus(Struct, frozen=True, kw_only=True):
@@ -45,6 +48,12 @@ class StandbyStatus(Struct, frozen=True, kw_only=True):
     age_s: float | None
     missing_files: int
     error: str
+    obstacle: str = ""  # See `StoreCopy.obstacle`.
+
+    @property
+    def is_usable(self) -> bool:
+        """Return whether the standby could be promoted now."""
+        return self.age_s is not None and not self.obstacle
 
 
 class ControllerStatus(Struct, frozen=True, kw_only=True):
@@ -56,12 +65,55 @@ class ControllerStatus(Struct, frozen=True, kw_only=True):
     complete: bool = True  # It is false if the leader has found that this controller may lack data files.
 
 
-class Problem(Struct, frozen=True):
+class Problem(Struct, frozen=True, kw_only=True):
+    """The fields have the same meaning as those of the controller's `Issue`."""
+
     host: str
     what: str
     remedy: str
-    is_transfer: bool = False  # A large file may be on its way.
-    key: str = ""  # See `Issue.key`.
+    is_expected: bool = False
+    key: str = ""
+    title: str = ""
+
+
+class DatabaseStatus(Struct, frozen=True, kw_only=True):
+    """Describes the copies of a PostgreSQL database, and the etcd members that elect its primary."""
+
+    replicas: int
+    is_synchronous: bool
+    voters: int = 0  # It is 0 if the votes cannot be seen.
+    absent_voters: list[str] = []
+
+    def problems(self, *, is_expected: bool) -> Iterator[Problem]:
+        remedy = "start or replace the missing member (docs/how-to/failover.md); `nova0 doctor` shows when it counts"
+        if not self.is_synchronous:
+            yield Problem(
+                host="database",
+                what="the database has no synchronous replica, so the loss of its machine loses changes",
+                remedy="set up synchronous replication (docs/how-to/failover.md), and verify it with `nova0 doctor`",
+                key="not synchronous",
+                title="The database would not survive the loss of its machine: it has no synchronous replica",
+            )
+        elif self.replicas < 2:
+            yield Problem(
+                host="database",
+                what="the database has no spare replica, so it stops accepting changes if one more machine fails",
+                remedy=remedy,
+                is_expected=is_expected,
+                key="no spare replica",
+                title="The database would not survive another failure: it has no spare replica",
+            )
+        working = self.voters - len(self.absent_voters)
+        if self.voters and working - 1 <= self.voters // 2:
+            absent = f" (not voting: {', '.join(self.absent_voters)})" if self.absent_voters else ""
+            yield Problem(
+                host="database",
+                what=f"etcd has no spare vote: {working} of {self.voters} members work{absent}",
+                remedy=remedy,
+                is_expected=is_expected,
+                key="no spare vote",
+                title="The database would not survive another failure: etcd has no spare vote",
+            )
 
 
 class Redundancy(Struct, frozen=True, kw_only=True):
@@ -71,46 +123,86 @@ class Redundancy(Struct, frozen=True, kw_only=True):
     epoch: int = 0
     error: str = ""
     standby: StandbyStatus | None = None
+    database: DatabaseStatus | None = None  # It is None if the database is not checked, or has not answered yet.
+    has_vip: bool = False
+    lost_controller: str = ""  # A standby that reports on itself names its controller here if that is unreachable.
 
     def problems(self) -> list[Problem]:
-        """Return the conditions that reduce the cloud's protection against the loss of a machine."""
-        found = [
-            Problem(
-                one.host,
-                f"the controller is {one.state}",
-                f"run `nova0 up` there, or `nova0 evict {one.host}`",
-                key="controller down",
+        """Return the conditions that keep the cloud from surviving the loss of one more machine."""
+        is_rebooting = any(one.state == "left" for one in self.controllers)
+        database = self.database.problems(is_expected=is_rebooting) if self.database else ()
+        return [*self._of_controllers(), *database, *(self._of_standby(self.standby) if self.standby else ())]
+
+    def _of_controllers(self) -> Iterator[Problem]:
+        for one in self.controllers:
+            if one.state not in ("up", "suspect"):
+                yield Problem(
+                    host=one.host,
+                    what=f"the controller is {one.state}",
+                    remedy=f"run `nova0 up` there, or `nova0 evict {one.host}`",
+                    key="controller down",
+                    title=f"Controller {one.host} is down and cannot take over",
+                )
+            elif not one.complete:
+                yield Problem(
+                    host=one.host,
+                    what="the controller lacks data files",
+                    remedy="wait for the transfer, or check its free space and the leader's log",
+                    is_expected=True,
+                    key="controller files",
+                    title=f"Controller {one.host} would take over without some data files",
+                )
+        if self.has_vip and len(candidates := [one.host for one in self.controllers if one.role != "api"]) == 1:
+            yield Problem(
+                host=candidates[0],
+                what="no other controller can take over",
+                remedy="run `nova0 token --role controller`, and join another machine with that token",
+                is_expected=True,
+                key="only controller",
+                title=f"The API would not survive the loss of {candidates[0]}: it is the only controller",
             )
-            for one in self.controllers
-            if one.state not in ("up", "suspect")
-        ]
-        remedy = "wait for the transfer, or check its free space and the leader's log"
-        found += [
-            Problem(one.host, "the controller lacks data files", remedy, is_transfer=True, key="controller files")
-            for one in self.controllers
-            if one.state in ("up", "suspect") and not one.complete
-        ]
-        if (standby := self.standby) and (standby.age_s is None or standby.age_s > MAX_STANDBY_AGE_S):
+
+    def _of_standby(self, standby: StandbyStatus) -> Iterator[Problem]:
+        host = standby.host
+        if standby.obstacle:
+            yield Problem(
+                host=host,
+                what=f"the standby could not be promoted: {standby.obstacle}",
+                remedy=f"while the controller is up, run `nova0 standby rm` and `nova0 standby add {host}` on it",
+                key="standby unusable",
+                title=f"Standby {host} could not replace the controller",
+            )
+        if standby.age_s is None or standby.age_s > MAX_STANDBY_AGE_S:
             age = "is not complete" if standby.age_s is None else f"is {standby.age_s:.0f} s old"
             remedy = standby.error or "wait for the transfer"
-            found.append(
-                Problem(
-                    standby.host,
-                    f"the standby's copy {age}",
-                    remedy,
-                    is_transfer=not standby.error,
-                    key="standby behind",
-                )
+            if self.lost_controller:
+                remedy = promotion_advice(self.lost_controller, host) if standby.is_usable else ""
+            yield Problem(
+                host=host,
+                what=f"the standby's copy {age}",
+                remedy=remedy or f"run `nova0 up` on {self.lost_controller}",
+                is_expected=not standby.error,
+                key="standby behind",
+                title=f"Standby {host} is behind: a promotion would lose changes",
             )
-        elif standby and standby.error:
-            found.append(
-                Problem(standby.host, "the standby's copy is not complete", standby.error, key="standby error")
+        elif standby.error:
+            yield Problem(
+                host=host,
+                what="the standby's copy is not complete",
+                remedy=standby.error,
+                key="standby error",
+                title=f"Standby {host} receives no changes",
             )
-        elif standby and standby.missing_files:
-            remedy = "run `nova0 doctor` and `nova0 standby status` on the controller"
-            found.append(
-                Problem(
-                    standby.host, f"the standby lacks data files ({standby.missing_files})", remedy, key="standby files"
-                )
+        elif standby.missing_files:
+            yield Problem(
+                host=host,
+                what=f"the standby lacks data files ({standby.missing_files})",
+                remedy="run `nova0 doctor` and `nova0 standby status` on the controller",
+                key="standby files",
+                title=f"Standby {host} lacks data files",
             )
-        return found
+
+
+def promotion_advice(controller: str, standby: str) -> str:
+    """Return the remedy for an unreachable controller whose standby can be promoted."""
+    return f"run `nova0 up` on {controller}; if it is lost, power it off and run `nova0 standby promote` on {standby}"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import os
 import secrets
+import socket
 from collections.abc import Callable
 from functools import cached_property, partial
 from pathlib import Path
@@ -44,6 +45,7 @@ from nova0.mesh.node import Node
 from nova0.objects.redundancy import Inheritance, Redundancy
 from nova0.processes import api_ports, demotion, node_options
 from nova0.processes.addons import Addons
+from nova0.processes.api_listeners import ApiListeners
 from nova0.processes.api_workers.pool import Pool
 from nova0.processes.api_workers.shared import Settings
 from nova0.processes.tls_agents import CertificateAgent, TlsAgent
@@ -92,6 +94,8 @@ class ControllerProcess:
             self.controller.take_over()
         self.controller.services.mesh = self.mesh_proxy = MeshProxy(self.node)
         self.mesh_proxy.store_problem = lambda: self.store.unavailable
+        self.listeners = ApiListeners(self.node)
+        self.mesh_proxy.api_problem = self.listeners.problem
         self._monitor = Monitor(self.controller.services, self.node.host, self.node.tasks)
         self._standby = Sender(self.store, self.node, state_dir, inheritance) if self.witness.in_file else None
         conductor = ConductorAgent(self.controller)
@@ -146,11 +150,19 @@ class ControllerProcess:
         return application.make_app(self.controller.services)
 
     def start(self, before_listening: Callable[[], None] = lambda: None) -> None:
-        """The API first (a port in use is reported at once), then the mesh, then the work left undone."""
+        """Start the API, the mesh and the unfinished work. The API follows later if its ports cannot be bound."""
         options, services, places = CONF.api, self.controller.services, api_ports.configured()
         self._addons.reset_statuses()
         before_listening()
-        listeners = (api_ports.listen_when_released if options.api_workers else api_ports.listen)(places)
+        listeners = self.listeners.open()
+
+        def serve(sockets: list[socket.socket]) -> None:
+            if self.pool and options.api_workers:
+                listeners[:] = sockets  # The pool has this list.
+                self.pool.start()
+            else:
+                self.server = api_ports.serve(self.app, places, sockets, services.acme_file)
+
         services.own_urls = api_ports.own_urls(places, services.public_url)
         if options.api_workers or options.external_workers:
             settings = Settings(
@@ -163,14 +175,18 @@ class ControllerProcess:
             )
             self.pool = Pool(services, listeners, settings, self.node.tasks)
         if not options.api_workers:
-            self.server = api_ports.serve(self.app, places, listeners, services.acme_file)
+            _ = self.app  # The imports must precede the conductor's start even if the API does not.
+            if listeners:
+                serve(listeners)
         self.node.start()
         self.controller.start()
         self._renewer.start()
         self._monitor.start()
         self._backups.start()
-        if self.pool:
+        if self.pool and (listeners or not options.api_workers):
             self.pool.start()
+        if not listeners:
+            self.listeners.retry(serve)
         if self._standby:
             self._standby.start()
         self._addons.start()
@@ -182,9 +198,10 @@ class ControllerProcess:
         witness.write(node_options.state_dir(), self.witness)
 
     def facts(self) -> dict[str, Any]:
-        return facts_of(self.node, self.note)
+        return facts_of(self.node, self.note) | self.listeners.facts()
 
     def stop(self) -> None:
+        self.listeners.cancel()
         self._monitor.stop()
         self._backups.stop()
         self._addons.stop()
@@ -209,6 +226,7 @@ def facts_of(node: Node, note: str = "") -> dict[str, Any]:
         "door_port": node.door_port,
         "address": node.address,
         "alone": bool(alone),
+        "listen_error": node.metrics_error,
         "notes": [one for one in (note, alone) if one],
     }
 

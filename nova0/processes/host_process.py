@@ -73,7 +73,7 @@ class HostProcess:
 
     def facts(self) -> dict[str, Any]:
         driver = self.machine.driver.name if self.machine is not None else ""
-        return {"driver": driver, "notes": self.notes}
+        return {"driver": driver, "notes": self.notes, "listen_error": self.node.metrics_error}
 
     def stop(self) -> None:
         steps = [("mesh", self.node.stop), *([("machine", self.machine.close)] if self.machine is not None else [])]

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import msgspec
 
+from nova0.mesh.trust.keys import public_of_secret
 from nova0.objects.redundancy import Inheritance, KeyFile
 from nova0.system import atomic_file
 
@@ -31,6 +32,11 @@ def install(state_dir: Path, files: dict[str, bytes]) -> None:
         if not path.exists() or path.read_bytes() != files[name]:
             path.parent.mkdir(0o755 if name.startswith("tls/") else 0o700, exist_ok=True)
             atomic_file.write(path, files[name], 0o644 if name == "tls/ca.pem" else 0o600)
+
+
+def signer(keys: Inheritance) -> bytes:
+    """Return the public half of the signer among these keys."""
+    return public_of_secret(keys.files.get("mesh/signer.key", b""))
 
 
 def digest(keys: Inheritance) -> bytes:

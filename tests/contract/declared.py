@@ -23,7 +23,7 @@ OWNED = {kind.name: (spec, kind) for spec in SPECS for kind in spec.owned}
 CHECKS = [check.name for spec in SPECS for check in spec.checks]
 # An incompatible host needs another release, so tests/upgrade/test_running_cloud.py verifies `versions`. The other
 # three need a broken process or shortened waits, so tests/faults/test_alerts.py verifies them.
-CHECKED_ELSEWHERE = ("versions", "alerts", "database", "tasks")
+CHECKED_ELSEWHERE = ("versions", "alerts", "database", "tasks", "api", "ceph")
 
 
 @cache

@@ -49,18 +49,27 @@ class Box(FakeMachine):
         (self.folder / "pgpass").write_text("*:*:nova0:nova0:NOVA0_PASSWORD\n")
         self.environment["NOVA0_STORE"] = self._block("[DEFAULT]", self.places).split(" = ")[1].strip()
 
-    def start_database(self):
+    def start_database(self, programs=("etcd", "patroni"), **variables):
         etcd = dict(line.split("=", 1) for line in self._block("ETCD_NAME", {}).splitlines())
         environment = etcd | {"ETCD_DATA_DIR": str(self._data / "etcd"), "PATH": os.defpath, "LC_ALL": "C.UTF-8"}
         environment["PYTHONPATH"] = str(self._data.parent / "patroni")
+        environment |= variables
         commands = {
             "etcd": [self._data.parent / "etcd"],
             "patroni": ["/usr/bin/python3", "-m", "patroni", self._data / "patroni.yml"],
         }
-        for name, command in commands.items():
+        for name in programs:
             with (self.folder / f"{name}.log").open("ab") as log:
-                words = [*self.inside, *_AS_NOBODY, *command]
+                words = [*self.inside, *_AS_NOBODY, *commands[name]]
                 self._daemons.append(subprocess.Popen(words, env=environment, stdout=log, stderr=log, cwd="/"))
+
+    def erase_etcd(self):
+        shutil.rmtree(self._data / "etcd")
+
+    def etcd(self, method, **body):
+        """Make the request that `etcdctl member METHOD` makes, and return the answer or None."""
+        answer = requests.post(f"http://{self.address}:2379/v3/cluster/member/{method}", json=body, timeout=30)
+        return answer.json() if answer.ok else None
 
     def database_is(self, role):
         """Return whether Patroni reports this role: primary, synchronous or replica."""

@@ -4,6 +4,7 @@ With `-s`, the tests print each outage. NOVA0_SEED repeats the order and the mom
 """
 
 import itertools
+import json
 import os
 import random
 import signal
@@ -16,11 +17,13 @@ import psycopg
 import pytest
 import requests
 from gevent.pool import Group
+from gevent.pywsgi import WSGIServer
 
+from nova0.cli.failure import Failure
 from nova0.cli.machine import processes
-from tests import stores
+from tests import alert_receivers, stores
 from tests.faults import patroni
-from tests.faults.lab import download, tracebacks, upload
+from tests.faults.lab import boot, download, tracebacks, upload
 from tests.faults.patroni import PAGE, VIP
 from tests.waiting import wait_until
 
@@ -30,6 +33,11 @@ DATABASE = (
     "?target_session_attrs=read-write&connect_timeout=2"
 )
 MACHINE_FAULTS = ("kill", "freeze", "partition")
+SOONER = {
+    "nova0.alerting.alerter": "POLL_INTERVAL_S = 2.0",
+    "nova0.alerting.tracker": "SETTLE_S, MAX_WAIT_S = 2.0, 3.0",
+    "nova0.processes.failover.leader_watch": "GRACE_S = 15.0",
+}
 
 
 class Traffic:
@@ -230,11 +238,81 @@ def start_cloud(boxes, *, from_sqlite):
     assert not from_sqlite or "from-sqlite" in boxes[2].run("ps").stdout
 
 
-def run(folder, faults, *, from_sqlite):
+def replace_a_machine_and_lose_another(boxes):
+    """A replacement whose etcd is not a member again is an issue, and the outage that follows is one alert."""
+    messages = []
+
+    def receive(environ, start_response):
+        messages.append(json.load(environ["wsgi.input"]))
+        start_response("200 OK", [])
+        return []
+
+    def about_leader(side):
+        return [one["sender"] for one in messages if any(issue["check"] == "controller" for issue in one[side])]
+
+    def wait_for_issues(*expected):
+        def found():
+            with suppress(Failure):
+                issues = cloud.get("nova0", "/health-issues")["health_issues"]
+                return [one["what"].split(",")[0] for one in issues if one["host"] == "database"]
+
+        wait_until(lambda: found() == list(expected), found, timeout_s=300, interval_s=1)
+
+    def power_on(box):
+        box.set_link(is_connected=True)
+        box.start_database()
+        box.run("up", "--daemon")
+
+    patroni.wait_for_replication(boxes)
+    cloud, leader = boxes[0].cloud(), leader_of(boxes)
+    replaced, lost, survivor = sorted(boxes, key=lambda one: bool(one is leader) + 2 * bool(one.database_is("primary")))
+    boot(cloud, "local", availability_zone=f"nova:{survivor.name}")
+    wait_for_issues()
+    assert [one["level"] for one in leader.json("doctor", "--fake", code=None) if one["subject"] == "failover"] == [
+        "ok"
+    ]
+    (server := WSGIServer(("192.0.2.254", 0), receive, log=None)).start()
+    try:
+        leader.run("alert", "add", f"http://192.0.2.254:{server.server_port}/", OS_CLOUD="nova0-admin")
+        replaced.power_off()
+        replaced.erase_etcd()
+        no_vote = f"etcd has no spare vote: 2 of 3 members work (not voting: {replaced.name})"
+        wait_for_issues("the database has no spare replica", no_vote)
+        power_on(replaced)
+        wait_for_issues(no_vote)
+        wait_until(lambda: no_vote in str(messages), lambda: messages)
+        wait_until(lambda: all("sealed_url" in (one.state / "leader-watch.json").read_text() for one in boxes))
+        wait_until(lambda: len(about_leader("began")) == len(about_leader("ended")), lambda: messages)
+        messages.clear()  # With the shortened waits, a slow failover can have been reported.
+
+        lost.power_off()
+        wait_until(lambda: about_leader("began"), lambda: messages, timeout_s=300, interval_s=0.5)
+        assert "leader" not in survivor.roles().values()
+        assert "local is stopped" in survivor.run("stop", "local", OS_CLOUD="nova0-admin").stdout
+        sender = min(replaced.name, survivor.name)
+        assert about_leader("began") == [sender]
+        power_on(lost)
+        wait_until(lambda: sender in about_leader("ended"), lambda: messages, timeout_s=300, interval_s=0.5)
+
+        [member] = (one for one in survivor.etcd("list")["members"] if one["name"] == replaced.name)
+        wait_until(lambda: survivor.etcd("remove", ID=member["ID"]), timeout_s=120, interval_s=1)
+        wait_until(lambda: survivor.etcd("add", peerURLs=member["peerURLs"]), timeout_s=120, interval_s=1)
+        replaced.erase_etcd()
+        replaced.start_database(["etcd"], ETCD_INITIAL_CLUSTER_STATE="existing")
+        wait_for_issues()
+    finally:
+        server.stop()
+    assert not tracebacks(boxes)
+
+
+def run(folder, faults, *, from_sqlite, afterwards=None):
     """Each fault is a kind and a victim, which is a machine's number, "leader" or "primary"."""
     print(f"\nseed {(seed := int(os.environ.get('NOVA0_SEED', random.randrange(10**6))))}")
     dice = random.Random(seed)
     with patroni.machines(folder) as boxes:
+        variables = alert_receivers.overriding(folder, SOONER) if afterwards else {}
+        for one in boxes:
+            one.environment |= variables
         start_cloud(boxes, from_sqlite=from_sqlite)
         image, traffic = upload(boxes[0].cloud(), "kept", b"image data"), Traffic(boxes)
         traffic.start()
@@ -264,11 +342,14 @@ def run(folder, faults, *, from_sqlite):
         failed = check(boxes, traffic)
         assert download(boxes[1].cloud(), image) == b"image data"
         print(f"{len(traffic.created)} servers created, {len(traffic.attached)} attached, {failed} left in ERROR")
+        if afterwards:
+            afterwards(boxes)
 
 
-@pytest.mark.timeout(900)
+@pytest.mark.timeout(1500)
 def test_an_sqlite_cloud_becomes_highly_available_and_survives_two_faults(tmp_path):
-    run(tmp_path, lambda dice: [("kill the controller", "leader"), ("partition", "leader")], from_sqlite=True)
+    faults = [("kill the controller", "leader"), ("partition", "leader")]
+    run(tmp_path, lambda dice: faults, from_sqlite=True, afterwards=replace_a_machine_and_lose_another)
 
 
 @pytest.mark.long

@@ -1,6 +1,7 @@
 """The warm standby of an SQLite controller, with real processes and simulated guests."""
 
 import json
+import shutil
 import signal
 import sqlite3
 from contextlib import closing
@@ -173,3 +174,28 @@ def test_use_local_runs_the_controller_and_its_host_in_one_process(tmp_path, req
     machine.run("down")
     assert processes.holder(machine.state, "host") is None
     assert "cannot be combined with --no-host" in machine.run("up", "--daemon", "--no-host", code=1).stderr
+
+
+@pytest.mark.full
+def test_a_standby_whose_copy_has_missed_a_signer_rotation_is_an_issue_and_refuses_its_promotion(lab):
+    first, second, _ = lab
+    cloud = first.cloud()
+    wait_for_copy(first, second)
+    obstacle = second.state / "standby/run/incoming"
+    shutil.rmtree(obstacle)
+    obstacle.touch()  # The copy stays as it is, with the old signer.
+    upload(cloud, "new", b"new data")
+    assert first.json("mesh", "rotate")["dropped"]
+    wait_until(lambda: "could not be promoted: its copy has a signer" in str(cloud.get("nova0", "/health-issues")))
+    assert "cannot be promoted" in second.run("standby", "status", code=1).stdout
+    first.run("down")
+    assert "dropped in a rotation. Nothing was changed" in second.run("standby", "promote", "--yes", code=1).stderr
+    assert second.pids("host") and not (second.state / "mesh/signer.key").exists()
+    assert "standby promote" not in second.run("doctor", "--fake", code=None).stdout
+
+    first.run("up", "--daemon")
+    first.run("standby", "rm")
+    first.run("standby", "add", "lab2")
+    wait_for_copy(first, second)
+    first.run("down")
+    second.run("standby", "promote", "--yes")

@@ -119,15 +119,28 @@ def _silent(members: list[dict[str, Any]], look: Look) -> list[Finding]:
         return []
     last = min(controllers, key=lambda member: member["beat_age_s"] or float("inf"))
     last_seen = f", last seen {age(last['beat_age_s'])} ago" if last["beat_age_s"] else ""
-    remedy = (
-        f"run `nova0 up` on {last['host']}. If that machine is lost, restore its backup on another one. Without a "
-        f"backup, copy the disks you need from {look.state_path}/instances, then run `nova0 leave "
-        "--without-controller`"
-    )
+    remedy = _recovery_advice(last["host"], [member["host"] for member in controllers], look)
     message = (
         f"{last['host']} is unreachable{last_seen}; guests keep running, and `nova0 start` and `stop` still work here"
     )
     return [Finding("controller", WARNING, message, remedy)]
+
+
+def _recovery_advice(last: str, controllers: list[str], look: Look) -> str:
+    """Return the way back to a working controller that loses the least, given the protection that is set up."""
+    from nova0.cli.checks import redundancy
+    from nova0.objects.redundancy import promotion_advice
+
+    status = redundancy.status(look)
+    if status.standby and status.standby.is_usable:
+        return promotion_advice(status.lost_controller or last, status.standby.host)
+    start = f"any of {', '.join(sorted(controllers))}. If all are" if controllers[1:] else f"{last}. If that machine is"
+    # Only the controller and its standby know that there is one.
+    promote = "" if status.standby or controllers[1:] else "run `nova0 standby promote` on its standby, or else "
+    return (
+        f"run `nova0 up` on {start} lost, {promote}restore a backup on another machine. Without a backup, copy the "
+        f"disks you need from {look.state_path}/instances, then run `nova0 leave --without-controller`"
+    )
 
 
 def _clocks(node: LocalClient, members: list[dict[str, Any]]) -> list[Finding]:

@@ -1,4 +1,4 @@
-"""Checks the other controllers and the age of the standby's copy."""
+"""Checks the other controllers, the copies of their database, and the age of the standby's copy."""
 
 from __future__ import annotations
 
@@ -27,17 +27,23 @@ def status(look: Look) -> Redundancy:
 
 def of(node: local_client.LocalClient) -> Redundancy:
     """Return what a controller knows, or the state of the copy on a standby. Raises MeshError."""
-    own = node.members()[0]
+    own, *others = node.members()
     if "controller" in own["roles"]:
         return msgspec.convert(node.ask("redundancy.status"), Redundancy)
     copy = msgspec.convert(node.ask("replica.status"), StoreCopy)
-    standby = StandbyStatus(host=own["host"], age_s=copy.age_s, missing_files=copy.missing_files, error="")
-    return Redundancy(standby=standby if copy.controller else None)
+    if not copy.controller:
+        return Redundancy()
+    standby = StandbyStatus(
+        host=own["host"], age_s=copy.age_s, missing_files=copy.missing_files, error="", obstacle=copy.obstacle
+    )
+    is_reachable = any("controller" in one["roles"] and one["status"] in ("up", "suspect") for one in others)
+    return Redundancy(standby=standby, lost_controller="" if is_reachable else copy.controller)
 
 
 def describe(standby: StandbyStatus) -> str:
     parts = ["its copy is not complete yet" if standby.age_s is None else f"its copy is {age(standby.age_s)} old"]
     parts += [f"it lacks {counted(standby.missing_files, 'data file')}"] if standby.missing_files else []
+    parts += [f"it cannot be promoted, because {standby.obstacle}"] if standby.obstacle else []
     return f"{standby.host} is the standby: {'; '.join(filter(None, [*parts, standby.error]))}"
 
 
@@ -46,6 +52,10 @@ def _findings(status: Redundancy) -> list[Finding]:
     found = [Finding(name, WARNING, f"{one.host}: {one.what}", one.remedy) for one in status.problems()]
     if status.error:
         found.append(Finding(name, WARNING, status.error, "see docs/how-to/failover.md"))
+    if status.database and status.database.is_synchronous and not status.database.voters:
+        what = "nova0 cannot see the votes that elect the database's primary, so it cannot report the loss of one"
+        remedy = "set [failover] etcd_urls, or monitor the votes yourself (docs/how-to/failover.md)"
+        found.append(Finding(name, WARNING, what, remedy))
     if found or not (status.standby or status.controllers):
         return found
     roles = ", ".join(f"{one.host} ({one.role})" for one in status.controllers)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import shutil
 import socket
@@ -36,14 +37,22 @@ def _ports(look: Look) -> list[Finding]:
             "`nova0 up` will choose another port, which you must specify on hosts without mDNS",
         ),
     ):
-        with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
+        with socket.socket(socket.AF_INET6 if ":" in listen else socket.AF_INET, socket.SOCK_STREAM) as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             try:
                 probe.bind((listen, port))
                 findings.append(Finding(name, OK, f"{port} is free"))
             except OSError as error:
-                findings.append(Finding(name, level, f"{port}: {error.strerror}", remedy))
+                is_gone = error.errno == errno.EADDRNOTAVAIL
+                found = f"{listen} is not an address of this machine" if is_gone else f"{port}: {error.strerror}"
+                findings.append(Finding(name, level, found, _new_address_advice() if is_gone else remedy))
     return findings
+
+
+def _new_address_advice() -> str:
+    from nova0.processes.node_options import reachable_address
+
+    return f"give the machine that address again, or run `nova0 up --daemon --public {reachable_address('::')}`"
 
 
 def disk(state_path: Path) -> Finding:

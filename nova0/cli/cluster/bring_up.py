@@ -51,14 +51,17 @@ def up(args: argparse.Namespace) -> int:
     if args.new_store or args.this_store:
         _say_which_store(args, state_path)
     controllers.finish_joining(state_path)
+    # A machine that has run before must start its guests even if a port or an address is unavailable.
+    is_new = roles.load(state_path) is None or "--port" in first_start.not_as_it_runs(args, state_path)
     role = first_start.role_of(args, state_path, conf)
 
     assert processes
     host = host_names.settle(args.host, role, state_path, conf)
-    first_start.check_port(role)
+    if is_new:
+        first_start.check_port(role)
     if "controller" in role.runs:
         first_start.ensure_cluster(state_path, host)
-    return run(role, state_path, daemon=args.daemon, seeding=not args.no_seed, began=began)
+    return run(role, state_path, daemon=args.daemon, seeding=not args.no_seed, began=began, needs_ports=is_new)
 
 
 def _say_which_store(args: argparse.Namespace, state_path: Path) -> None:
@@ -86,8 +89,11 @@ def _say_which_store(args: argparse.Namespace, state_path: Path) -> None:
         print(f"the old database was moved to {aside}")
 
 
-def run(role: Role, state_path: Path, *, daemon: bool, seeding: bool, began: float) -> int:
-    """Start the processes of `role`, seed, say where everything is; then stay unless `daemon`."""
+def run(role: Role, state_path: Path, *, daemon: bool, seeding: bool, began: float, needs_ports: bool = True) -> int:
+    """Start the processes of `role`, seed, say where everything is; then stay unless `daemon`.
+
+    With `needs_ports`, a listener that cannot be bound ends the start. Otherwise its process keeps trying.
+    """
     configuration.warn_at_start()
     _public_url(role)
     _renew_certificates(state_path)
@@ -95,7 +101,7 @@ def run(role: Role, state_path: Path, *, daemon: bool, seeding: bool, began: flo
     progress = Progress(quiet=True)
     supervisor = start.start(role, state_path, daemon=daemon)
     try:
-        door = FrontDoor(state_path, began)
+        door = FrontDoor(state_path, began, needs_ports=needs_ports)
         running = start.wait_ready(role, state_path, supervisor, seen=door.seen)
         roles.save(state_path, role)
         progress, has_tiny, failure = Progress(), True, door.failure
@@ -190,8 +196,8 @@ def _public_url(role: Role) -> None:
 class FrontDoor:
     """What is done the moment a process is ready: its notes are said, the API is signed in to."""
 
-    def __init__(self, state_path: Path, began: float) -> None:
-        self._state_path, self._began = state_path, began
+    def __init__(self, state_path: Path, began: float, *, needs_ports: bool) -> None:
+        self._state_path, self._began, self._needs_ports = state_path, began, needs_ports
         self.demo: Cloud | None = None
         self.failure: Failure | None = None  # This is the reason why the API refused the sign-in.
         self.admin_entry: dict[str, Any] = {}
@@ -203,6 +209,13 @@ class FrontDoor:
             if note not in self._shown:
                 print(note, flush=True)
             self._shown.add(note)
+        if (error := facts.get("listen_error")) and self._needs_ports:
+            raise Failure(error)
+        if problem := facts.get("api_problem"):  # A sign-in would send the password to whatever has the port.
+            self.failure = Failure(problem)
+            return
+        if error:
+            print(f"nova0: {error}", file=sys.stderr)
         if name == "controller":
             entries = _write_clouds(self._state_path, facts["api_url"])
             self.demo, self.admin_entry = Cloud(entries["nova0"], "nova0"), entries["nova0-admin"]

@@ -59,13 +59,18 @@ def promote(args: argparse.Namespace) -> None:
 
 
 def _question(copy: StoreCopy, known: list[dict[str, Any]]) -> str:
-    """Return the confirmation prompt. Raise Failure if there is no copy, or if a controller is alive."""
+    """Return the confirmation prompt. Raise Failure if there is no usable copy, or if a controller is alive."""
     if copy.age_s is None:
         raise Failure(
             "this machine has no complete copy of the database, so nothing was changed (`nova0 standby status`)"
         )
     if alive := [one["host"] for one in known if one["status"] in ("up", "suspect")]:
         raise Failure(f"the controller {alive[0]} is alive, so nothing was changed: run `nova0 down` there first")
+    if copy.obstacle:
+        raise Failure(
+            f"this standby cannot be promoted, because {copy.obstacle}. Nothing was changed. Start {copy.controller}, "
+            "or restore its backup (docs/how-to/restore.md)"
+        )
     silent_s = min((one["beat_age_s"] for one in known if one["beat_age_s"] is not None), default=0.0)
     lost_s = min(copy.age_s, max(0.0, copy.age_s - silent_s) + HEARTBEAT_S)  # It ran on after its last heartbeat.
     missing = f", as will {counted(copy.missing_files, 'data file')}" if copy.missing_files else ""

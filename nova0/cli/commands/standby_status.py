@@ -1,6 +1,7 @@
 """Show the age of the standby's copy, on the controller or on the standby.
 
-The exit code is 1 if copying fails, if the standby lacks data files, or if its copy is more than 10 s old.
+The exit code is 1 if copying fails, if the standby lacks data files or could not be promoted, or if its copy is
+more than 10 s old.
 
 Example:
     $ sudo nova0 standby status

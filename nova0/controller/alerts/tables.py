@@ -1,4 +1,4 @@
-"""The table of alert destinations. A standby reads it too: see nova0/replica/controller_watch.py."""
+"""The table of alert destinations. Standbys and followers read it too: see nova0/replica/destinations.py."""
 
 from __future__ import annotations
 

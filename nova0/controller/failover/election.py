@@ -36,6 +36,7 @@ ADDRESS_MARGIN_S = 1.0  # The kernel can remove an expired address up to a secon
 # A controller that may lack data files lets the others take the lease first. It waits longer if one of them has all.
 UNSYNCHRONIZED_DELAY_S = 1.5
 COMPLETE_RIVAL_DELAY_S = 10.0
+NO_API_DELAY_S = 15.0  # A controller that cannot open the API's port leads only if no other one does.
 ANNOUNCED_RENEWALS = (0, 1, 2, 4, 8)
 
 
@@ -50,6 +51,7 @@ class Election:
         self.vip = VirtualIp(CONF.failover.vip) if CONF.failover.vip else None
         self.lease, self.entries, self.error, self.epoch = Lease(), [own], "", 0
         self.complete: frozenset[str] = frozenset()
+        self.serves_api: Callable[[], bool] = lambda: True
         self._valid_until, self._vacant_since, self._renewals = math.inf, math.inf, 0
         self._is_running, self._mutex = False, _allocate_lock()
 
@@ -100,7 +102,7 @@ class Election:
             self._vacant_since = math.inf
             return obstacle
         self._vacant_since = min(self._vacant_since, ticks())
-        if is_own or ticks() - self._vacant_since >= self._delay_s():
+        if ticks() - self._vacant_since >= self._delay_s(is_own=is_own):
             sent = ticks()
             epoch = self._registry.acquire(self._own.host, self._node.stores.epochs.term.epoch, self._duration_s)
             if epoch and ticks() - sent < self._duration_s / 2:  # After a slower commit, the next poll tries again.
@@ -110,8 +112,10 @@ class Election:
                 self._on_elected(epoch)
         return ""
 
-    def _delay_s(self) -> float:
-        if self._own.machine in self.complete or len(self.entries) == 1:
+    def _delay_s(self, *, is_own: bool) -> float:
+        if len(self.entries) > 1 and not self.serves_api():
+            return NO_API_DELAY_S
+        if is_own or self._own.machine in self.complete or len(self.entries) == 1:
             return 0.0
         rivals = {one.machine for one in self.entries if one.may_lead and one.host != self.lease.holder}
         return COMPLETE_RIVAL_DELAY_S if rivals & self.complete else UNSYNCHRONIZED_DELAY_S

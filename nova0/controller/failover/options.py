@@ -28,6 +28,17 @@ declare(
             help="Let this controller become the leader, which runs the conductor and the scheduler. If false, the "
             "machine only serves the APIs.",
         ),
+        cfg.BoolOpt(
+            "check_database",
+            default=True,
+            help="With several controllers, report a database that would not survive the loss of one more machine. "
+            "Turn this off if the database is protected by other means than PostgreSQL's streaming replication.",
+        ),
+        cfg.ListOpt(
+            "etcd_urls",
+            help="Client URLs of all members of the etcd cluster that elects the database's primary, whose votes nova0 "
+            "then checks. Default: http://HOST:2379 for each host in the option store, if it names several.",
+        ),
     ],
     group="failover",
 )

@@ -33,6 +33,13 @@ _READ = """
     SELECT holder, epoch, ends > clock_timestamp(), date_part('epoch', clock_timestamp()),
     (SELECT coalesce(max(number), 0) FROM schema_version) FROM leader_lease
 """
+# A role without pg_monitor sees the names of the replicas, but not their states. Commits wait if a synchronous replica
+# is required and none is there, which ends the leader's lease.
+_REPLICATION = """
+    SELECT count(*),
+        current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') <> 'local'
+    FROM pg_stat_replication WHERE application_name NOT IN ('pg_basebackup', 'pg_receivewal')
+"""
 _ENDS = "ends = clock_timestamp() + make_interval(secs => ?)"
 _ACQUIRE = f"""
     UPDATE leader_lease SET holder = ?, epoch = greatest(epoch, ?) + 1, {_ENDS}
@@ -127,6 +134,20 @@ class Registry:
         with self.setting(_COMPLETE) as text:
             if msgspec.json.decode(text[0], type=_Complete).epoch <= epoch:
                 text[0] = msgspec.json.encode(_Complete(epoch, sorted(machines))).decode()
+
+    def replication(self) -> tuple[int, bool]:
+        """Return the number of the primary's connected replicas, and whether each commit waits for one."""
+        with self._errors():
+            [(replicas, is_synchronous)] = self.connection.rows(_REPLICATION)
+        return int(replicas), bool(is_synchronous)
+
+    def alert_destinations(self) -> list[dict[str, Any]]:
+        """Return the rows of that table, with the columns that the current schema has."""
+        with self._errors():
+            if not self.connection.rows("SELECT to_regclass('alert_destination') IS NOT NULL")[0][0]:
+                return []
+            rows = self.connection.rows("SELECT row_to_json(one)::text FROM alert_destination AS one ORDER BY id")
+        return [msgspec.json.decode(text) for (text,) in rows]
 
     def renew(self, epoch: int, duration_s: float) -> bool:
         """Extend the lease, and return False if another controller has taken it. A duration of 0 releases it."""

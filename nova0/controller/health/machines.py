@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 import msgspec
+from msgspec.structs import asdict
 
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.db.sql.connection import DATABASE
@@ -27,7 +28,13 @@ _LOAD = """
 def incompatible(services: Services) -> list[Issue]:
     """Return one issue for each host whose version cannot work with this controller."""
     return [
-        Issue(one.host, INCOMPATIBLE_VERSION, one.incompatibility, key="incompatible")
+        Issue(
+            one.host,
+            INCOMPATIBLE_VERSION,
+            one.incompatibility,
+            key="incompatible",
+            title=f"Host {one.host} cannot be managed: its version is incompatible",
+        )
         for one in services.hosts.all()
         if one.incompatibility
     ]
@@ -55,7 +62,8 @@ def unreachable(services: Services) -> list[Issue]:
             load = f"{servers} server{'s' * (servers != 1)} and {volumes} volume{'s' * (volumes != 1)}"
             if not row.forced_down and row.host not in stopped:
                 remedy = f"start it and its nova0; if it is lost, power it off and run `nova0 fence {row.host}`"
-                found.append(Issue(row.host, f"the host is down, with {load}", remedy, key="down"))
+                title = f"Host {row.host} is down, with {load}"
+                found.append(Issue(row.host, f"the host is down, with {load}", remedy, key="down", title=title))
             elif not row.forced_down and (servers or volumes):
                 remedy = f"start it, or run `openstack compute service set --disable {row.host} nova-compute`"
                 found.append(
@@ -64,11 +72,13 @@ def unreachable(services: Services) -> list[Issue]:
                         f"the host has not returned from its shutdown, with {load}",
                         remedy,
                         key="not returned",
+                        title=f"Host {row.host} has not returned from its shutdown, with {load}",
                     )
                 )
             elif servers or volumes:
                 remedy = "evacuate or restore them (docs/how-to/backup.md), delete them, or bring the host back"
-                found.append(Issue(row.host, f"the host is fenced, but still has {load}", remedy, key="fenced"))
+                what, title = f"the host is fenced, but still has {load}", f"Host {row.host} is fenced, with {load}"
+                found.append(Issue(row.host, what, remedy, key="fenced", title=title))
         return found
 
     return services.store.read(transaction)
@@ -86,7 +96,13 @@ def awaits_hosts(services: Services) -> bool:
 def redundancy(services: Services) -> list[Issue]:
     """Return the conditions that reduce the protection against the loss of a controller."""
     problems = services.mesh.redundancy().problems() if services.mesh else []
-    return [Issue(one.host, one.what, one.remedy, is_expected=one.is_transfer, key=one.key) for one in problems]
+    return [Issue(**asdict(one)) for one in problems]
+
+
+def api_listener(services: Services) -> list[Issue]:
+    """Return an issue while this controller cannot open the ports of the API."""
+    problem = services.mesh.api_problem() if services.mesh else None
+    return [Issue(**asdict(problem))] if problem else []
 
 
 def reported(services: Services) -> list[Issue]:

@@ -26,7 +26,7 @@ from nova0.controller.db.witness import store_of
 from nova0.controller.replication.standby_files import StandbyFiles
 from nova0.mesh.errors import BadArguments, MeshError, NotAllowed
 from nova0.mesh.node import Node
-from nova0.objects.redundancy import Inheritance, StandbyStatus, StoreCopy
+from nova0.objects.redundancy import MISSED_ROTATION, Inheritance, StandbyStatus, StoreCopy
 from nova0.replica import keys
 from nova0.replica.directory import Directory
 from nova0.replica.store_copy import HASH_BYTES, block_hashes
@@ -75,11 +75,13 @@ class Sender:
         self._target, self._greenlets = target_of(state_dir), Group()
         self._current_at: float | None = None
         self._files: StandbyFiles | None = None
+        self._obstacle, self._copied_signer = "", b""
         self._error, self._missing, self._verified_at = "", 0, -math.inf
 
     def start(self) -> None:
         if self._target:
             host, self._current_at = self._target.host, None
+            self._obstacle, self._copied_signer = "", b""
             self._error, self._missing, self._verified_at = "", 0, -math.inf
             self._files = StandbyFiles(Directory(self._state_dir, self._node), host, self._node.stub(ReplicaAPI, host))
             self._greenlets.spawn(self._repeat, self._target, self._files)
@@ -120,7 +122,12 @@ class Sender:
             return None
         age_s = None if self._current_at is None else ticks() - self._current_at
         missing = self._files.missing if self._files and age_s is None else self._missing
-        return StandbyStatus(host=self._target.host, age_s=age_s, missing_files=missing, error=self._error)
+        # An unreachable standby cannot report that it has missed a rotation.
+        has_missed = self._error and self._copied_signer not in (b"", *self._node.identity.signers.signers)
+        obstacle = MISSED_ROTATION if has_missed else self._obstacle
+        return StandbyStatus(
+            host=self._target.host, age_s=age_s, missing_files=missing, error=self._error, obstacle=obstacle
+        )
 
     def _repeat(self, target: Target, files: StandbyFiles) -> None:
         while True:
@@ -137,12 +144,13 @@ class Sender:
     def _update(self, target: Target, files: StandbyFiles) -> None:
         remote, asked_at = self._node.stub(ReplicaAPI, target.host), ticks()
         copy, began = status_of(self._node, target), ticks()
+        self._obstacle, inheritance = copy.obstacle, self._inheritance()
         mark = int(self._store.read(lambda: DATABASE.commit_mark()))  # `nova0 manage` also writes to the database.
         must_verify = began - self._verified_at > VERIFY_INTERVAL_S
         if must_verify:
             files.refresh()
             self._verified_at = began
-        if must_verify or not self._is_current(copy, mark, self._inheritance()):
+        if must_verify or not self._is_current(copy, mark, inheritance):
             try:
                 began = ticks()
                 mark = self._send_snapshot(remote, files, copy, began)
@@ -153,7 +161,7 @@ class Sender:
                 raise
             files.remove_unused()
         remote.confirm(mark, ticks() - began, files.missing)
-        self._current_at = began
+        self._current_at, self._copied_signer = began, keys.signer(inheritance)
 
     def _is_current(self, copy: StoreCopy, mark: int, inheritance: Inheritance) -> bool:
         wanted = self._node.settings.store_id, mark, keys.digest(inheritance)

@@ -14,6 +14,7 @@ SPEC = ServiceSpec(
     checks=(
         Check("database", "health.tasks:database"),
         Check("tasks", "health.tasks:failing"),
+        Check("api", "health.machines:api_listener"),
         Check("versions", "health.machines:incompatible"),
         Check("liveness", "health.machines:unreachable"),
         Check("redundancy", "health.machines:redundancy", has_offline_form=True),

@@ -15,10 +15,12 @@ from gevent.pywsgi import WSGIHandler, WSGIServer
 from nova0.mesh.errors import BadArguments, Busy
 from nova0.mesh.transport.door import bracket
 from nova0.metrics import CONTENT_TYPE, Family, render
+from nova0.system.tasks import Tasks, note_failure
 from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
 MOST_CONNECTIONS = 8
+RETRY_INTERVAL_S = 5.0
 LIFE_S = 10.0  # of one connection
 
 
@@ -26,7 +28,8 @@ class MetricsServer:
     """`families()` is asked at each scrape. Raises BadArguments for an address that is none."""
 
     def __init__(self, listen: str, families: Callable[[], list[Family]]) -> None:
-        self._families = families
+        self._families, self.error = families, ""
+        self._retrying: gevent.Greenlet | None = None
         host, port = address(listen)
         self.where = f"{bracket(host)}:{port}"
         self._server = WSGIServer(
@@ -47,7 +50,32 @@ class MetricsServer:
                 f"cannot listen on {self.where} for metrics: {error.strerror}; set another metrics_listen"
             ) from None
 
+    def start_or_retry(self, tasks: Tasks) -> None:
+        """Start now, or else keep trying in the background as a task, whose failures become a health issue."""
+
+        def attempt() -> bool:
+            try:
+                self.start()
+            except Busy as error:
+                self.error = error.message
+                return False
+            self.error = ""
+            return True
+
+        def repeat() -> None:
+            while self.error:
+                gevent.sleep(RETRY_INTERVAL_S)
+                with tasks.run("open the metrics port"):
+                    if not attempt():
+                        note_failure(OSError(self.error))
+
+        if not attempt():
+            LOG.error("%s; retrying", self.error)
+            self._retrying = gevent.spawn(repeat)
+
     def stop(self) -> None:
+        if self._retrying:
+            self._retrying.kill()
         self._server.stop(timeout=0.2)
 
     def _answer(self, environ: dict[str, Any], start: Callable[..., Any]) -> Iterable[bytes]:

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import logging
 import os
-from contextlib import closing
+import socket
+from contextlib import closing, suppress
 from functools import partial
 from typing import Any
 
@@ -18,26 +19,30 @@ from gevent.event import Event
 
 from nova0 import __version__
 from nova0.agents.redundancy import FailoverAgent
+from nova0.alerting import alerter
 from nova0.config import CONF
 from nova0.controller import assembly
 from nova0.controller.acme_file import AcmeFile
 from nova0.controller.api import application
+from nova0.controller.api.http import server
 from nova0.controller.db import witness
 from nova0.controller.db.migrations import runner
 from nova0.controller.db.store import StoreUnavailable
-from nova0.controller.failover import admission
+from nova0.controller.failover import admission, etcd
 from nova0.controller.failover.election import POLL_INTERVAL_S, Election
 from nova0.controller.failover.join_tokens import SharedTokens
 from nova0.controller.failover.registry import Entry, Registry
 from nova0.controller.replication.completeness import Completeness
 from nova0.controller.replication.followers import Followers
 from nova0.mesh.node import Node
-from nova0.objects.redundancy import ControllerStatus, Redundancy
+from nova0.objects.redundancy import ControllerStatus, DatabaseStatus, Redundancy
 from nova0.processes import api_ports, controller_process, node_options
+from nova0.processes.api_listeners import ApiListeners
 from nova0.processes.controller_process import ControllerProcess
 from nova0.processes.failover.api_machine import ApiMachine
 from nova0.processes.failover.forwarding import Forwarder
 from nova0.processes.failover.leader_agent import LeaderAgent
+from nova0.processes.failover.leader_watch import LeaderWatch
 from nova0.processes.tls_agents import FollowerAgent
 from nova0.replica.directory import Directory
 from nova0.system import atomic_file, log_files, paths
@@ -64,6 +69,11 @@ class FailoverProcess:
         self._api_machine = None if self._own.may_lead else ApiMachine(self.node, url, self._forwarder)
         self._leader: ControllerProcess | None = None
         self._followers: Followers | None = None
+        self._listeners, self._watch = ApiListeners(self.node), LeaderWatch(self.node.host, self._state_dir)
+        self._election.serves_api = lambda: not self._listeners.error
+        self._server: server.Handle | None = None
+        self._database: DatabaseStatus | None = None
+        self._watching = gevent.Greenlet(self._watch_forever)
         self._not_leading = Event()  # It is clear during a takeover.
         self._not_leading.set()
 
@@ -76,13 +86,14 @@ class FailoverProcess:
         with witness.kept_closed(self._state_dir):  # A restore that is in progress ends first.
             is_admitted = self._try_admission()
         application.load()
-        places = api_ports.configured()
-        listeners = (api_ports.listen_when_released if CONF.api.api_workers else api_ports.listen)(places)
-        acme = AcmeFile(self._state_dir, controller_process.public_url())
-        self._server = api_ports.serve(self._api_machine or self._forwarder, places, listeners, acme)
+        if sockets := self._listeners.open():
+            self._serve(sockets)
+        else:
+            self._listeners.retry(self._serve)
         self.node.serve(FollowerAgent(self.node, self._state_dir))
         self.node.serve_locally(self._agent)
         self.node.start()
+        self._watching.start()
         if self._api_machine:
             self._api_machine.start()
         if not is_admitted:
@@ -95,12 +106,17 @@ class FailoverProcess:
 
     def facts(self) -> dict[str, Any]:
         note = self._leader.note if self._leader else self._election.error
-        return controller_process.facts_of(self.node, note) | {"failover": True}
+        listeners = self._leader.listeners if self._leader else self._listeners
+        return controller_process.facts_of(self.node, note) | listeners.facts() | {"failover": True}
 
     def stop(self) -> None:
         self._not_leading.wait()
         self._elected.close()
-        assembly.quietly("API", self._server.stop)
+        self._watching.kill()
+        self._watch.alerter.stop()
+        self._listeners.cancel()
+        if self._server:
+            assembly.quietly("API", self._server.stop)
         if self._api_machine:
             self._api_machine.stop()
         if self._followers:
@@ -111,7 +127,9 @@ class FailoverProcess:
     def status(self) -> Redundancy:
         election = self._election
         states = {one.host: str(one.status) for one in self.node.members() if "controller" in one.roles}
-        leader = self._own.host if election.epoch else election.lease.holder if election.lease.is_valid else ""
+        # Without the database, the lease is as it was last read.
+        is_held = election.lease.is_valid and (not election.error or self._forwarder.knows_leader())
+        leader = self._own.host if election.epoch else election.lease.holder if is_held else ""
         controllers = [
             ControllerStatus(
                 host=one.host,
@@ -123,7 +141,52 @@ class FailoverProcess:
             )
             for one in election.entries
         ]
-        return Redundancy(controllers=controllers, epoch=election.epoch or election.lease.epoch, error=election.error)
+        return Redundancy(
+            controllers=controllers,
+            epoch=election.epoch or election.lease.epoch,
+            error=election.error or self._listeners.error,
+            database=self._database,
+            has_vip=election.vip is not None,
+        )
+
+    def _serve(self, sockets: list[socket.socket]) -> None:
+        acme = AcmeFile(self._state_dir, controller_process.public_url())
+        self._server = api_ports.serve(self._api_machine or self._forwarder, api_ports.configured(), sockets, acme)
+
+    def _release_ports(self) -> None:
+        self._listeners.cancel()
+        if self._server:
+            self._server.stop_listening()
+
+    def _watch_forever(self) -> None:
+        while True:
+            try:
+                with self.node.tasks.run("watch the leader and the database"):
+                    self._poll_database()
+                    has_leader = bool(self._election.epoch) or self._forwarder.knows_leader()
+                    error, api = self._election.error, self._listeners.problem()
+                    self._watch.update(self.node.members(), has_leader=has_leader, error=error, api=api)
+            except Exception:
+                LOG.exception("watching the leader and the database failed; retrying")
+            gevent.sleep(alerter.POLL_INTERVAL_S)
+
+    def _poll_database(self) -> None:
+        """Refresh the alert destinations and the state of the database's copies. An outage changes neither."""
+
+        def read() -> tuple[list[dict[str, Any]], tuple[int, bool]]:
+            with closing(Registry(self._url)) as registry:
+                return registry.alert_destinations(), registry.replication()
+
+        with suppress(StoreUnavailable, peewee.PeeweeException):
+            rows, (replicas, is_synchronous) = offload(read)
+            self._watch.keep_destinations(rows)
+            if not CONF.failover.check_database or sum(one.may_lead for one in self._election.entries) < 2:
+                self._database = None
+                return
+            voters, absent = etcd.votes(etcd.urls(self._url))
+            self._database = DatabaseStatus(
+                replicas=replicas, is_synchronous=is_synchronous, voters=voters, absent_voters=absent
+            )
 
     def _lead(self, epoch: int) -> None:
         """Start the conductor, the periodic tasks, the APIs and the replication of files, as after a crash."""
@@ -140,7 +203,7 @@ class FailoverProcess:
             followers.catch_up()
         leader.mesh_proxy.redundancy, self._agent.copy_file = self.status, followers.copy
         services = leader.controller.services
-        leader.start(before_listening=self._server.stop_listening)
+        leader.start(before_listening=self._release_ports)
         self._forwarder.serve_locally(leader.app)
         self.node.serve(LeaderAgent(self.node, services, leader.app, epoch, self._is_registered))
         self._followers = followers

@@ -50,6 +50,10 @@ _FULL = b"HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\nConnection: clos
 class PortTaken(Exception):
     """The address can't be listened on; the message names the holder where known, and the remedy."""
 
+    def __init__(self, message: str, port: int = 0, number: int | None = None) -> None:
+        super().__init__(message)
+        self.port, self.errno = port, number
+
 
 class _Address(tuple):  # type: ignore[type-arg]
     """A client's address as accept() gives it, with its place in the table of connections."""
@@ -435,9 +439,10 @@ def listen(host: str, port: int, remedy: str = "change [api] osapi_listen_port")
         listener.listen(BACKLOG)
     except OSError as error:
         listener.close()
+        message = f"can't listen on {host} port {port}: {error.strerror}: {remedy}"
         if error.errno == errno.EADDRINUSE:
-            raise PortTaken(f"port {port} on {host} is in use{_holder(port)}: stop that process, or {remedy}") from None
-        raise PortTaken(f"can't listen on {host} port {port}: {error.strerror}: {remedy}") from None
+            message = f"port {port} on {host} is in use{_holder(port)}: stop that process, or {remedy}"
+        raise PortTaken(message, port, error.errno) from None
     listener.setblocking(False)
     return listener
 

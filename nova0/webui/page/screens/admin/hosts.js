@@ -144,7 +144,8 @@ function Redundancy() {
   const { controllers = [], standby } = useData(["hosts"], () => nova0.get("/redundancy"), [], REDUNDANCY_MS).data ?? {};
   if (!controllers.length && !standby) return null;
   const roles = { leader: t("Leader"), follower: t("Follower"), api: t("API only") };
-  const isCurrent = standby?.age_s != null && standby.age_s <= MAX_STANDBY_AGE_S && !standby.error && !standby.missing_files;
+  const isCurrent = standby?.age_s != null && standby.age_s <= MAX_STANDBY_AGE_S && !standby.error && !standby.missing_files
+    && !standby.obstacle;
   return html`<section class="card" aria-label=${t("Control plane")}>
     <div class="heading"><h2>${t("Control plane")}</h2></div>
     <ul class="lines">
