@@ -48,6 +48,8 @@ class Pool(msgspec.Struct, frozen=True, kw_only=True):
     shared: Word = ""  # the same on all hosts that name one Ceph pool or iSCSI portal
     trouble: Line = ""  # why it takes nothing now, with the remedy
     on_state_disk: bool | None = None  # It shares the file system of the state directory. Older hosts do not tell.
+    # A Ceph pool can be unreachable, down, degraded, full or nearly_full. A newer host may report other words.
+    states: Annotated[tuple[Word, ...], Meta(max_length=16)] = ()
 
     @property
     def has_luns(self) -> bool:
