@@ -82,6 +82,17 @@ class Trouble(msgspec.Struct, frozen=True, kw_only=True):
     title: Line = ""
 
 
+class Exits(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
+    """Describes how a guest has ended by itself since nova0 last started it."""
+
+    restarts: Count = 0  # Its restart policy has started it again this often.
+    last_status: Annotated[int, Meta(ge=0, le=255)] | None = None  # As in a shell, signal N is 128 + N.
+    failure: Name = ""  # This is a clause, such as "its kernel panicked". It lasts until the guest runs steadily.
+    is_restarting: bool = False  # The restart policy answers the failure.
+    is_recovering: bool = False  # The guest was started after the failure, and has not run for long enough.
+    is_exiting: bool = False  # A container has no first process at the moment, and no exit is recorded yet.
+
+
 class Hardware(msgspec.Struct, frozen=True, kw_only=True):
     """Which processors and machine types a host can give its guests. Host and controller work out by it, alike, what a
     guest gets there."""
@@ -216,6 +227,7 @@ class HostState(msgspec.Struct, kw_only=True):
     metrics: Annotated[dict[Word, Measure], Meta(max_length=MOST)] = {}
     notes: Annotated[list[Line], Meta(max_length=MOST_NOTES)] = []  # e.g. "KVM does not answer; emulating"
     troubles: Annotated[list[Trouble], Meta(max_length=MOST_TROUBLES)] = []
+    exits: Annotated[dict[Uuid, Exits], Meta(max_length=MOST)] = {}  # It has the guests that have exited or failed.
 
     def __post_init__(self) -> None:
         if self.tunnel_address and not one_machines(self.tunnel_address):
@@ -234,6 +246,7 @@ class GuestInfo(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     reason: Line = ""  # why it does not run though nobody asked for that, with the way out; "" where there is none
     by_person: bool = False  # a person at the host wished that it runs, or that it is off, and the store may not know
     disk: DiskId = ""  # the root disk that it was last defined with
+    exits: Exits | None = None  # Release 0.4.0 reports none.
 
 
 class MigrationMode(msgspec.Struct, frozen=True, kw_only=True):

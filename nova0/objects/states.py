@@ -128,7 +128,7 @@ class PowerState(IntEnum):
 
 GUEST_POWERED_OFF = "the guest powered off"  # A host reports this reason only when it has observed the event.
 START_PENDING = "the start has failed and will be retried"  # A host begins its reason with this text.
-DISK_PAUSES = ("paused because ", "paused by an I/O error ")  # The reason for a pause that a disk has caused has one.
+DISK_PAUSES = ("paused because ", "paused by an I/O error ")  # Clients find a disk's pause in an action by these.
 _STATUS = {
     VmState.BUILDING: "BUILD",
     VmState.ACTIVE: "ACTIVE",

@@ -239,7 +239,7 @@ def test_lxc_never_has_to_wait_for_the_freezer(container, monkeypatch):
         patch.setattr(container.driver, "_lxc", recording)
         container.driver.pause(container.uuid)
         container.driver.unpause(container.uuid)
-    assert states == [("freeze", "FROZEN"), ("unfreeze", "THAWED")]
+    assert [one for one in states if one[0] != "info"] == [("freeze", "FROZEN"), ("unfreeze", "THAWED")]
 
 
 def test_the_program_deletes_its_copy_if_the_agent_disappears(container):

@@ -4,6 +4,7 @@ import io
 import os
 import signal
 import tarfile
+from contextlib import suppress
 from pathlib import Path
 
 import gevent
@@ -98,7 +99,7 @@ class Supervised(DriverContract):
         while child := machine.child_of(family[-1]):
             family.append(child)
         os.kill(monitor, signal.SIGKILL)
-        assert events.get(timeout=60).kind == "crashed"
+        assert events.get(timeout=60).kind == "crashed" and "killed" in later.find(uuid).exits.failure
         wait_until(lambda: not any(Path(f"/proc/{pid}/fd/0").exists() for pid in family), "the guest has ended")
         later.start(uuid)
         wait_for(later, uuid, "login:", times=2)
@@ -169,6 +170,15 @@ class TestUml(Supervised):
         assert int(status["CapEff"], 16) == 0 and status["NoNewPrivs"] == "1"
         assert (kernel / "ns/net").readlink() != Path("/proc/self/ns/net").readlink()
         assert not {"etc", "home", "root", "var", "run"} & {path.name for path in (kernel / "root").iterdir()}
+
+    def test_a_kernel_panic_is_a_failure_and_a_power_cut_is_not(self, driver, tmp_path):
+        guest = driver.guest(self.booted(driver, tmp_path).uuid)
+        driver.cut_power(guest.uuid)
+        assert not driver.find(guest.uuid).exits.failure
+        driver.start(guest.uuid)
+        with suppress(DriverError):  # The kernel may die before it answers.
+            driver._mconsole(guest, "sysrq c")
+        assert guest.off.wait(60) and "its kernel panicked" in driver.find(guest.uuid).exits.failure
 
     def test_a_flavor_with_several_cpus_is_refused(self, driver, tmp_path):
         instance = replace(self.instance(), flavor=replace(FLAVOR, vcpus=2))

@@ -176,6 +176,7 @@ class ComputeHost:
         except OSError as error:
             raise DriverError(f"{self.host}: shared_storage_path: {error}: root must be able to write there") from error
         self.guests.lease.open()
+        self.guests.failures.open()
         self.self_fence = SelfFencing(self.guests, self.bus, lambda: self.adoption.adopt_soon())
         self.consoles = Sessions(self.bus, self.driver, s.state_dir)
         self.resources = Resources(
@@ -195,6 +196,7 @@ class ComputeHost:
             templates_mb=lambda: instant.disk_usage_mb(self.driver),
             shared=self.guests.shared,
             troubles=self._troubles,
+            exits=self.guests.failures.reported,
             need_fencing=self.self_fence.need_fencing,
         )
         self.driver.on_capacity = lambda: self.tell(self.resources.report)

@@ -28,6 +28,7 @@ from nova0.objects.host import (
     MOST_TROUBLES,
     SERVICE_VERSION,
     Carries,
+    Exits,
     HostState,
     Trouble,
     UnderlayEnd,
@@ -110,8 +111,9 @@ class Resources:
         templates_mb: Callable[[], int] = int,
         ipv4_addresses: Callable[[], list[str]] = list,
         feature_state: Callable[[], dict[str, Any]] = dict,
+        exits: Callable[[], dict[str, Exits]] = dict,
     ) -> None:
-        self._ipv4_addresses, self._feature_state = ipv4_addresses, feature_state
+        self._ipv4_addresses, self._feature_state, self._exits = ipv4_addresses, feature_state, exits
         self._ipv6_addresses, self._templates_mb = ipv6_addresses, templates_mb
         self._ranges, self._underlay, self._carries, self._pools = ranges, underlay, carries, pools
         self._driver, self._conductor, self._guest_nat = driver, conductor, guest_nat
@@ -170,6 +172,7 @@ class Resources:
             metrics={**self._load.metrics(), **measured.metrics},
             notes=list(dict.fromkeys(one_line(note) for note in (*self._notes, *measured.notes, *lacks)))[:MOST_NOTES],
             troubles=self._troubles()[:MOST_TROUBLES],
+            exits=self._exits(),
             **self._feature_state(),
         )
 

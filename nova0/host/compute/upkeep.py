@@ -8,6 +8,7 @@ from collections.abc import Callable
 
 import gevent
 from gevent.pool import Group
+from msgspec.structs import replace
 
 from nova0.host.compute.addresses import Addresses
 from nova0.host.guests.guests import Guests
@@ -57,23 +58,35 @@ class Upkeep:
             Trouble(what=one_line(what), remedy=remedy, key=one_line(key))
             for key, what in self._tasks.problems_by_key().items()
         ]
-        for uuid, lacks in self._broken.items():
-            remedy = f"openstack server reboot --hard {uuid}"
-            found += [
-                Trouble(what=self._about(uuid, lack), remedy=remedy, server=uuid, key="incomplete") for lack in lacks
-            ]
+        found += [
+            Trouble(
+                what=self._about(uuid, "; ".join(lacks)),
+                remedy=f"nova0 restart --hard {uuid}",
+                server=uuid,
+                key="incomplete",
+                title=f"Server {uuid} has lost a device or a file that it needs",
+            )
+            for uuid, lacks in self._broken.items()
+        ]
         for uuid, address in self._addresses.silent().items():
             what = self._about(uuid, f"the guest is running but has not acquired its address {address}")
-            found.append(
-                Trouble(what=what, remedy=f"check the console log: nova0 log {uuid}", server=uuid, key="no address")
+            remedy, title = (
+                f"check the console log: nova0 log {uuid}",
+                f"Server {uuid} is unreachable: it has no address",
             )
+            found.append(Trouble(what=what, remedy=remedy, server=uuid, key="no address", title=title))
         for record in () if self._guests.driver.simulated else self._guests.records.all():
             found += sources.missing_devices(record.uuid, record.instance.shares if record.run else ())
         for uuid, attachment, what in self._guests.volumes.local.failures():
-            found.append(
-                Trouble(what=what, remedy="fix the cause, or stop the server", server=uuid, key=f"release {attachment}")
-            )
-        return found + self._unreachable_volumes()
+            remedy, title = f"fix the cause, or run `nova0 stop {uuid}`", f"Server {uuid} cannot release a volume"
+            found.append(Trouble(what=what, remedy=remedy, server=uuid, key=f"release {attachment}", title=title))
+        return [self._with_name(one) for one in found + self._unreachable_volumes()]
+
+    def _with_name(self, trouble: Trouble) -> Trouble:
+        """Replace the server's ID in the title with its name, which a driver does not know."""
+        if (record := self._guests.records.get(trouble.server)) is None:
+            return trouble
+        return replace(trouble, title=one_line(trouble.title.replace(record.uuid, record.instance.name, 1)))
 
     def _unreachable_volumes(self) -> list[Trouble]:
         """Return a health issue for each volume of a running or paused guest whose host is unreachable."""
@@ -84,6 +97,7 @@ class Upkeep:
                 remedy="disk requests wait until an administrator brings that host back",
                 server=record.uuid,
                 key=f"unreachable volume {volume.volume_id}",
+                title=f"Server {record.uuid} waits for a volume whose host is unreachable",
             )
             for record in (self._guests.records.all() if attachments else ())
             for volume in record.instance.volumes
@@ -104,6 +118,7 @@ class Upkeep:
     def look(self) -> None:
         """Once at everything. Raises NetworkError, DriverError."""
         guests = self._guests
+        guests.failures.check()
         guests.networks.tend()
         guests.driver.tend()
         loose = guests.networks.driver.loose()
@@ -171,9 +186,9 @@ class Upkeep:
         LOG.warning("%s: server %s: restarted %d volume connectors that had exited", guests.host, uuid, len(missing))
         return []
 
-    def _urgent(self) -> tuple[list[Trouble], object]:
+    def _urgent(self) -> object:
         """Return the parts of the host's state whose changes are reported immediately."""
-        return self.troubles(), self._feature_state()
+        return self.troubles(), self._feature_state(), self._guests.failures.summary()
 
     def _keep(self) -> None:
         reported, failed = self._urgent(), ""

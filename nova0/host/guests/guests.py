@@ -19,6 +19,7 @@ from gevent.lock import BoundedSemaphore
 
 from nova0.config import CONF
 from nova0.host.disk.shared_storage import SharedStorage
+from nova0.host.guests.failures import Failures
 from nova0.host.guests.lease import Lease
 from nova0.host.guests.live_migrations import Incoming, Outgoing
 from nova0.host.guests.locks import Locks
@@ -73,6 +74,7 @@ class Guests:
         self.unassigned = UnassignedGuests(records)
         self.shared = SharedStorage(host, CONF.shared_storage_path, records.directory)
         self.lease = Lease(host, records.directory)
+        self.failures = Failures(driver, records, self.lease)
         self.locks = Locks()
         self.builds = BoundedSemaphore(builds_at_once)
         self.incoming: dict[str, Incoming] = {}  # by uuid
@@ -178,6 +180,7 @@ class Guests:
             reason=reason,
             by_person=by_person,
             disk=record.instance.disk if record else "",
+            exits=self.failures.exits(record, found),
         )
 
     def inspect(self, uuid: str) -> GuestInfo | None:
@@ -190,6 +193,8 @@ class Guests:
         for found in self.driver.found():
             let_others()  # there may be ten thousand
             guests.append(self.info(found.uuid, found))
+            if found.exits.failure:  # Its event may have been lost.
+                self.failures.notice(found.uuid)
         return guests
 
     def all_and_unfinished(self) -> list[GuestInfo]:
@@ -218,9 +223,11 @@ class Guests:
         found += [
             Trouble(
                 what=one_line(f"server {record.instance.name}: {START_PENDING}: {record.start_error}"),
-                remedy="fix the cause, and the host starts the server within a minute; or stop the server",
+                remedy="fix the cause, and the host starts the server within a minute; or run "
+                f"`nova0 stop {record.uuid}`",
                 server=record.uuid,
                 key="start pending",
+                title=f"Server {record.uuid} is down: it could not be started after its host's restart",
             )
             for record in self.records.all()
             if record.start_error

@@ -153,6 +153,7 @@ def _resume(guests: Guests, uuid: str, is_placed: bool) -> None:
         except Exception as error:
             if isinstance(error, StartRefused) and error.data.get("unanswered"):
                 raise
+            guests.failures.forget_failed_start(uuid)  # A pending start is a health issue of its own.
             reason = one_line(str(error)) or type(error).__name__
             if reason != record.start_error:
                 LOG.warning("%s: instance %s: resume: %s", guests.host, uuid, reason)

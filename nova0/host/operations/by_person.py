@@ -50,8 +50,9 @@ def start(guests: Guests, uuid: str, action: Action | None = "start") -> GuestIn
                 f"{guests.host}: the guest's volumes are unreachable until the controller and their hosts respond "
                 f"({error.message}); nothing was started"
             ) from error
-        _wish(guests, record, action, run=True)
-        guests.driver.start(uuid)
+        with guests.failures.starting(uuid):
+            _wish(guests, record, action, run=True)
+            guests.driver.start(uuid)
         guests.records.set_start_error(record, "")
         return guests.info(uuid)
 
@@ -61,6 +62,7 @@ def stop(guests: Guests, uuid: str, shutdown_timeout_s: float) -> GuestInfo:
     generation = _known(guests, uuid).generation
     with guests.work_on(uuid, generation):
         _wish(guests, guests.record(uuid, generation), "stop", run=False)
+        guests.failures.dismiss(uuid)
         if not shut_down(guests, uuid, generation, shutdown_timeout_s):
             guests.driver.cut_power(uuid)
         return guests.info(uuid)

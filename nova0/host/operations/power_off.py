@@ -13,7 +13,7 @@ from nova0.host.guests.records import checked_uuid
 from nova0.host.operations.start import start_with_permission
 from nova0.objects.errors import DriverError
 from nova0.objects.host import GuestInfo
-from nova0.objects.states import DISK_PAUSES, PowerState
+from nova0.objects.states import PowerState
 
 ASK_AGAIN_S = 10.0  # a guest that boots, or sits at a menu, misses the first request
 SOFT_REBOOT_S = 120.0  # how long a guest may take to shut down for its reboot
@@ -26,6 +26,7 @@ def stop(guests: Guests, uuid: str, generation: int, shutdown_timeout_s: float) 
         if record.run or record.by_person:
             record.run = record.by_person = False
             guests.records.keep(record)
+        guests.failures.dismiss(uuid)
         if not shut_down(guests, uuid, generation, shutdown_timeout_s):
             guests.driver.cut_power(uuid)
         return guests.info(uuid)
@@ -49,16 +50,17 @@ def reboot(guests: Guests, uuid: str, generation: int, hard: bool) -> GuestInfo:
         guests.volumes.connect_missing(record, renew=hard)
         is_off = not hard and state == PowerState.RUNNING and shut_down(guests, uuid, generation, SOFT_REBOOT_S)
         guests.lease.check(uuid)
-        if guests.uses_veths(record.instance):  # A veth pair can disappear with its container.
-            guests.driver.cut_power(uuid)
-            for port in record.instance.ports:
-                guests.plug(record.instance, port)
-            is_off = True
-        if is_off:
-            guests.driver.start(uuid)
-        else:
-            guests.driver.reset(uuid)
-        record.started_at, record.run, record.by_person = time.time(), True, False
+        with guests.failures.starting(uuid):
+            if guests.uses_veths(record.instance):  # A veth pair can disappear with its container.
+                guests.driver.cut_power(uuid)
+                for port in record.instance.ports:
+                    guests.plug(record.instance, port)
+                is_off = True
+            if is_off:
+                guests.driver.start(uuid)
+            else:
+                guests.driver.reset(uuid)
+            record.started_at, record.run, record.by_person = time.time(), True, False
         guests.records.keep(record)
         return guests.info(uuid)
 
@@ -73,9 +75,9 @@ def refuse_restart_without_space(guests: Guests, uuid: str) -> None:
 
 def refuse_disk_pause(guests: Guests, uuid: str) -> None:
     """Raise DriverError if the guest is paused because one of its disks cannot be written."""
-    info = guests.info(uuid)
-    if info.power_state == PowerState.PAUSED and any(words in info.reason for words in DISK_PAUSES):
-        raise DriverError(info.reason)
+    found = guests.driver.find(uuid)
+    if found and (found.disk_error or found.waits_for_disk) and (reason := guests.info(uuid, found).reason):
+        raise DriverError(reason)
 
 
 def pause(guests: Guests, uuid: str, generation: int) -> GuestInfo:

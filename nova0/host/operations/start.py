@@ -45,6 +45,11 @@ def prepare_and_start(guests: Guests, instance: Instance, networks: list[Network
 def start_with_permission(guests: Guests, uuid: str, generation: int, found: Found | None) -> None:
     """Ask, remember, plug, start; the caller holds the lock. A guest that was `found` with an older definition, or with
     none, is first defined as the store has it. Raises StartRefused, Stale, DriverError."""
+    with guests.failures.starting(uuid):
+        _start(guests, uuid, generation, found)
+
+
+def _start(guests: Guests, uuid: str, generation: int, found: Found | None) -> None:
     try:
         if found is None or (found.generation < generation and found.power_state != PowerState.SUSPENDED):
             define_again(guests, uuid, generation)
@@ -80,7 +85,7 @@ def start_with_permission(guests: Guests, uuid: str, generation: int, found: Fou
     if not as_clone:
         guests.driver.start(uuid)
     elif not instant.start(guests, record.instance, generation):  # The attempt may have used up the lease.
-        start_with_permission(guests, uuid, generation, guests.driver.find(uuid))
+        _start(guests, uuid, generation, guests.driver.find(uuid))
     crash_point("host.start.started")
     guests.records.set_start_error(record, "")
     guests.volumes.local.open(record)

@@ -103,6 +103,7 @@ def missing_devices(uuid: str, shares: Iterable[Share]) -> list[Trouble]:
     """Return a health issue for each device of a server that is not connected, or that must not be shared."""
     found = []
     for share in shares:
+        title = f"Server {uuid} lacks its device {share.name}"
         if share.kind == USB and usb.find(share.source) is None:
             remedy = "plug it in, and unplug any identical device"
             found.append(
@@ -111,6 +112,7 @@ def missing_devices(uuid: str, shares: Iterable[Share]) -> list[Trouble]:
                     remedy=remedy,
                     server=uuid,
                     key=f"device {share.id}",
+                    title=title,
                 )
             )
         elif share.kind == DEVICE:
@@ -118,5 +120,5 @@ def missing_devices(uuid: str, shares: Iterable[Share]) -> list[Trouble]:
                 _device_number(share)
             except DriverError as error:
                 what, _, remedy = error.message.partition(": ")
-                found.append(Trouble(what=what, remedy=remedy, server=uuid, key=f"device {share.id}"))
+                found.append(Trouble(what=what, remedy=remedy, server=uuid, key=f"device {share.id}", title=title))
     return found

@@ -29,7 +29,7 @@ from nova0.objects.capabilities import Capabilities
 from nova0.objects.devices import FirmwareState
 from nova0.objects.diagnostics import Diagnostics, GuestCounters
 from nova0.objects.errors import DriverError, NotSupported
-from nova0.objects.host import HostState, Trouble
+from nova0.objects.host import Exits, HostState, Trouble
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import BlankDisk, GuestSpec, Instance
 from nova0.objects.network.topology import Port
@@ -126,6 +126,8 @@ class Found:
     reason: str = ""  # why it does not run though nobody here stopped it, in words for people
     disk_error: bool = False  # paused since a disk of its failed: goes on with `unpause` once that works again
     no_space: bool = False  # it failed since it found no room
+    waits_for_disk: bool = False  # The driver has paused it for a disk, and resumes it without `unpause`.
+    exits: Exits = field(default_factory=Exits)  # Its `failure` is a health issue, unless a stop was requested.
 
 
 @dataclass(frozen=True, kw_only=True)

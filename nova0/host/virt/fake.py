@@ -30,7 +30,7 @@ from nova0.objects.capabilities import SOCKET, Capabilities, Operation
 from nova0.objects.devices import CHOICES, FirmwareState, offer
 from nova0.objects.diagnostics import Diagnostics, DiskCounters, GuestCounters, NicCounters
 from nova0.objects.errors import DriverError, InstanceNotFound
-from nova0.objects.host import Hardware, HostState, MigrationProgress
+from nova0.objects.host import Exits, Hardware, HostState, MigrationProgress
 from nova0.objects.instance import Instance
 from nova0.objects.network.topology import Port
 from nova0.objects.states import PowerState, SourceState
@@ -310,6 +310,19 @@ class FakeDriver(Driver):
         self._guest(uuid)
         self._become(uuid, PowerState.CRASHED, "crashed")
 
+    def exit_program(self, uuid: str, status: int, *, restarts: bool = False) -> None:
+        """End a container's program for a test. With `restarts`, its restart policy starts it again."""
+        guest = self._guest(uuid)
+        guest.exits = Exits(
+            restarts=guest.exits.restarts + restarts,
+            last_status=status,
+            failure=f"its program exited with status {status}" if status else "",
+            is_restarting=restarts and status != 0,
+        )
+        if not restarts:
+            self._become(uuid, PowerState.SHUTDOWN, "stopped")
+        self._save()
+
     def starve(self, uuid: str, why: str = NO_SPACE) -> None:
         """What a test does to a guest: its disk finds no space, or fails."""
         self._become(uuid, PowerState.PAUSED, "paused", why)
@@ -355,7 +368,7 @@ class FakeDriver(Driver):
         if guest.power == power:
             return
         if power == PowerState.RUNNING and guest.power not in (PowerState.PAUSED, PowerState.SUSPENDED):
-            guest.boots += 1
+            guest.boots, guest.exits = guest.boots + 1, Exits()
         guest.power, guest.reason, guest.migration = power, reason, migration
         self._consoles.changed(uuid, power)
         self._save()
@@ -459,4 +472,5 @@ def _found(uuid: str, guest: FakeGuest) -> Found:
         reason=guest.reason,
         disk_error=guest.reason in (NO_SPACE, DISK_FAILS),
         no_space=guest.reason == NO_SPACE,
+        exits=Exits(failure="it crashed") if guest.power == PowerState.CRASHED else guest.exits,
     )

@@ -9,6 +9,7 @@ import msgspec
 
 from nova0.host.virt.volumes import GuestVolumes, Mirrors, VolumeSource
 from nova0.objects.errors import DriverError
+from nova0.objects.host import Exits
 from nova0.objects.states import PowerState
 from nova0.objects.volume import AttachedVolume, Mirror
 
@@ -35,6 +36,7 @@ class FakeGuest(msgspec.Struct, gc=False):
     macs: dict[str, str] = {}  # by tap
     # "sent": it is off since it has left; "held": it has come, and not run yet; by post-copy, "switched" and "partly"
     migration: str = ""
+    exits: Exits = Exits()
 
 
 @dataclass

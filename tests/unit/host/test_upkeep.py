@@ -36,10 +36,11 @@ def told(lab) -> list[str]:
 def test_what_a_guest_lacks_is_told_until_it_has_it(lab, running, monkeypatch):
     machine, instance = running
     monkeypatch.setattr(machine.driver, "intact", lambda uuid: False)
-    monkeypatch.setattr(machine.driver, "mend", lambda uuid, taps: ["its screen is gone"])
-    wait_until(lambda: told(lab) == ["server vm1: its screen is gone"])
+    monkeypatch.setattr(machine.driver, "mend", lambda uuid, taps: ["its screen is gone", "its log is gone"])
+    wait_until(lambda: told(lab) == ["server vm1: its screen is gone; its log is gone"])
     (trouble,) = lab.conductor.reports[-1].troubles
-    assert (trouble.server, trouble.remedy) == (instance.uuid, f"openstack server reboot --hard {instance.uuid}")
+    assert (trouble.server, trouble.remedy) == (instance.uuid, f"nova0 restart --hard {instance.uuid}")
+    assert trouble.title.startswith("Server vm1 has lost")
     monkeypatch.setattr(machine.driver, "mend", lambda uuid, taps: [])
     wait_until(lambda: told(lab) == [])
 

@@ -49,6 +49,12 @@ def reason(domain: Any, state: int, why: int, console: Callable[[], bytes]) -> t
     return (_FAILED if state == libvirt.VIR_DOMAIN_SHUTOFF and why == libvirt.VIR_DOMAIN_SHUTOFF_FAILED else ""), False
 
 
+def failure(reason: str) -> str:
+    """Return the failure of a guest that `reason` has explained with something other than a disk error."""
+    others = {"": "", _FAILED: "QEMU exited unexpectedly or was killed", _WATCHDOG: "its watchdog expired"}
+    return others.get(reason, "its kernel panicked")
+
+
 def _panic(console: bytes) -> str:
     reasons = _PANIC.findall(console.decode(errors="replace"))
     words = f" ({reasons[-1].strip()})" if reasons else ""

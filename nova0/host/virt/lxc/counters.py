@@ -7,6 +7,7 @@ block forever.
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -19,6 +20,7 @@ from nova0.objects.diagnostics import MAX_FILE_SYSTEMS, FileSystem, GuestCounter
 PORTS = "ports"  # start.sh reads this file, with both ends of the veth, the MAC address and the MTU of each port.
 FREEZER_V1 = "freezer.state"
 LOOP_MAJOR, SECTOR_BYTES = 7, 512
+_PF_EXITING = 0x4  # This is a flag in /proc/PID/stat.
 _PAYLOAD = "/lxc.payload."  # The name of a container's cgroup begins with this.
 
 
@@ -87,7 +89,7 @@ def _cgroup_paths(membership: str) -> dict[str, str]:
 
 
 def _read(guest: Guest, traffic: dict[str, tuple[int, int]]) -> GuestCounters:
-    script, membership = _find_processes(guest)
+    script, membership, _ = _find_processes(guest)
     vcpus, cpu_ns, memory = of_cgroup(membership)
     root, *volumes = _mount_points(guest, script, Setup.of(guest))
     mounts = [_mount(*root)]
@@ -126,13 +128,31 @@ def script_of(guest: Guest) -> int:
     return _find_processes(guest)[0]
 
 
-def _find_processes(guest: Guest) -> tuple[int, str]:
-    """Return the process ID of start.sh, and the cgroups of the container's first process. Raise LookupError."""
+def init_age_s(guest: Guest) -> float | None:
+    """Return the age of the container's first process, or None if there is none or it has begun to exit."""
+    with suppress(OSError, LookupError):
+        fields = _text(f"/proc/{_find_processes(guest)[2]}/stat").rpartition(")")[2].split()
+        if not int(fields[6]) & _PF_EXITING:
+            return time.clock_gettime(time.CLOCK_BOOTTIME) - int(fields[19]) / os.sysconf("SC_CLK_TCK")
+    return None
+
+
+def awaits_start(guest: Guest) -> bool:
+    """Return whether start.sh sleeps between two starts. It has then released the container's disks."""
+    with suppress(OSError):
+        return any(
+            _text(f"/proc/{pid}/comm") == "sleep\n" for one in _children(guest.monitor) for pid in _children(one)
+        )
+    return False
+
+
+def _find_processes(guest: Guest) -> tuple[int, str, int]:
+    """Return the process ID of start.sh, and the cgroups and the ID of the first process. Raise LookupError."""
     for script in _children(guest.monitor):
         for lxc in _children(script):
             for init in _children(lxc):
                 if _PAYLOAD + guest.uuid in (membership := _text(f"/proc/{init}/cgroup")):
-                    return script, membership
+                    return script, membership, init
     raise LookupError(guest.uuid)
 
 

@@ -100,16 +100,22 @@ class DiskCopies:
             self._driver.disk_faults.refuse_if_waiting(guest)
             offload(scratch.unlink, missing_ok=True)
             free_space.require("a copy of the disk", free_space.need_of_clone(disk))
-            running = self._prepared[guest.uuid] = LiveCopy(disk, scratch, check_disks)
+        running = None
         try:
             with self._driver.step(step):
+                # A start during the copy would get the copy's loop device, which has no disk server.
+                if self._driver.hold_start(guest, SCRATCH):
+                    self._driver.start_holds.release(guest, SCRATCH)
+                running = self._prepared[guest.uuid] = LiveCopy(disk, scratch, check_disks)
                 _log(guest, running.wait(), guest.is_paused)
             guest.is_being_copied = True
             yield
         finally:
             guest.is_being_copied = False
-            del self._prepared[guest.uuid]
-            running.close()
+            self._driver.start_holds.release(guest, SCRATCH)
+            if running:
+                del self._prepared[guest.uuid]
+                running.close()
             offload(scratch.unlink, missing_ok=True)
 
     @contextmanager
@@ -132,6 +138,7 @@ class DiskCopies:
             flush(self._driver, guest)  # The pause flushes the volumes too, and now finds little to write.
         with self._driver.paused_for_copy(guest):
             answer = running.finish()
+        self._driver.start_holds.release(guest, SCRATCH)
         _log(guest, answer, was_paused=True)
 
 

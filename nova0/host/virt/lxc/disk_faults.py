@@ -85,6 +85,10 @@ class DiskFaults:
             return ""
         return f"paused because {cause}: {_remedy(cause)}"
 
+    def is_host_full(self, uuid: str) -> bool:
+        """Return whether a container is paused because its root disk finds no space."""
+        return self._causes.get(uuid) == FULL_HOST
+
     def refuse_if_waiting(self, guest: Guest) -> None:
         """Raise DriverError before an operation that would wait for a container's disks."""
         self.notice(guest)
@@ -107,6 +111,7 @@ class DiskFaults:
                 remedy=_remedy(cause),
                 server=uuid,
                 key=one_line(f"disk waits {cause}"),
+                title=one_line(f"Server {uuid} is paused: {cause}"),
             )
             for uuid, cause in self._causes.items()
         ]
@@ -117,6 +122,7 @@ class DiskFaults:
                 "writes may be lost",
                 server=uuid,
                 key=one_line(f"file system {path}"),
+                title=one_line(f"Server {uuid} cannot write: its file system {path} is damaged"),
             )
             for uuid, paths in self._failed.items()
             for path in paths

@@ -33,6 +33,7 @@ from nova0.host.virt.lxc import (
     disk_copies,
     disk_faults,
     disk_server,
+    exits,
     helper,
     images,
     out_of_memory,
@@ -40,20 +41,20 @@ from nova0.host.virt.lxc import (
     start_scripts,
 )
 from nova0.host.virt.lxc import disks as files
-from nova0.host.virt.lxc.control import ContainerControl
+from nova0.host.virt.lxc.control import START_SCRIPT, ContainerControl
 from nova0.host.virt.lxc.host_shares import HostShares
 from nova0.host.virt.lxc.sessions import ContainerConsoles
 from nova0.host.virt.lxc.setup import Setup
 from nova0.host.virt.lxc.snapshots import ContainerSnapshots
-from nova0.host.virt.lxc.volumes import ContainerVolumes, flush, mount_of
+from nova0.host.virt.lxc.volumes import ContainerVolumes, flush_running, mount_of
 from nova0.host.virt.supervised import machine, monitor
-from nova0.host.virt.supervised.driver import Guest
+from nova0.host.virt.supervised.driver import PAUSED, Guest
 from nova0.objects import mount_path, oci
 from nova0.objects.backup import Bitmaps
 from nova0.objects.capabilities import CONTAINER, MOUNT, VETH, Capabilities, Operation
 from nova0.objects.diagnostics import GuestCounters
 from nova0.objects.errors import DriverError, ImageUnusable, NoSpace
-from nova0.objects.host import HostState, Trouble
+from nova0.objects.host import Exits, HostState, Trouble
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
 from nova0.objects.network.topology import Port
@@ -63,7 +64,6 @@ from nova0.system import atomic_file
 from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
-_HERE = Path(__file__).parent
 STOP_TIMEOUT_S = 9.0  # An application is killed by the second shutdown request, which follows after 10 s.
 OOM_CAUSE_S, OOM_ISSUE_S = 30.0, 3600.0  # For this long, an out-of-memory kill explains a stop and is a health issue.
 FREEZE_POLLS, FREEZE_POLL_INTERVAL_S = 200, 0.005
@@ -175,15 +175,24 @@ class LxcDriver(ContainerControl):
     def close(self) -> None:
         super().close()
         self.disk_faults.close()
+        self.start_holds.close()
         self._shares.close()
 
     def find(self, uuid: str) -> Found | None:
         """Show a container as paused while its disks wait. The driver resumes it, so `disk_error` is not set."""
         found, reason = super().find(uuid), self.disk_faults.reason(uuid)
         if found and reason and found.power_state != PowerState.SHUTDOWN:
-            no_space = disk_faults.FULL_HOST in reason
-            return dataclasses.replace(found, power_state=PowerState.PAUSED, reason=reason, no_space=no_space)
+            no_space = self.disk_faults.is_host_full(uuid)
+            return dataclasses.replace(
+                found, power_state=PowerState.PAUSED, reason=reason, no_space=no_space, waits_for_disk=True
+            )
         return found
+
+    def exits(self, guest: Guest) -> Exits:
+        own, of_script = exits.read(guest, start_scripts.has_program(guest)), super().exits(guest)
+        if own and (own.failure or not of_script.failure):
+            return own
+        return replace(of_script, restarts=own.restarts) if own else of_script
 
     def host_state(self) -> HostState:
         return machine.state(self.host, self.state_dir, "LXC", self._version, CONTAINER)
@@ -226,7 +235,7 @@ class LxcDriver(ContainerControl):
             text += offload(config.restrict_nesting, instance, guest.directory)
         offload(atomic_file.write, guest.directory / "config", text)
         self._write_ports(guest, map(_port_line, instance.ports))
-        return [*files.PRIVATE_MOUNTS, str(_HERE / "start.sh"), disk.name, helper.LXC_PATH, *arguments]
+        return [*files.PRIVATE_MOUNTS, START_SCRIPT, disk.name, helper.LXC_PATH, *arguments]
 
     def start(self, uuid: str) -> None:
         guest = self.guest(uuid)
@@ -234,6 +243,7 @@ class LxcDriver(ContainerControl):
             return
         with self.step(f"starting guest {uuid}"):
             setup, started = Setup.of(guest), guest.directory / helper.STARTED
+            self.start_holds.release(guest, PAUSED)  # A pause may have begun just as the container stopped.
             sources.check(setup.shares, self.host, self.state_dir)
             self._shares.choose_mounts(guest, setup)
             devices.update(uuid, sources.device_numbers(setup.shares))
@@ -244,9 +254,11 @@ class LxcDriver(ContainerControl):
                 atomic_file.write(guest.directory / application.USER_CONFIG, text, sync=False)
             setup.save(guest)
             start_scripts.write(guest, setup, self.first_id_of(guest))
-            started.unlink(missing_ok=True)
-            (guest.directory / directory_mounts.GUARD_LOCK).unlink(missing_ok=True)
-            (guest.directory / "delay").unlink(missing_ok=True)  # A new start forgets the backoff of a crash loop.
+            if (command := start_scripts.current_command(guest)) != guest.definition.command:
+                self._save(guest, command=command)
+            # A new start also forgets the exits and the backoff of a crash loop.
+            for name in (helper.STARTED, directory_mounts.GUARD_LOCK, exits.RECORD, exits.LXC_LOG, "delay"):
+                (guest.directory / name).unlink(missing_ok=True)
         try:
             super().start(uuid)
         except DriverError:
@@ -342,12 +354,12 @@ class LxcDriver(ContainerControl):
         with self.step(f"attaching devices to guest {uuid}"):
             if devices.update(uuid, sources.device_numbers(Setup.of(guest).shares)):
                 try:
-                    self.run_helper(guest, "devices", timeout_s=machine.TIMEOUT_S)
+                    self.if_running(guest, partial(self.run_helper, guest, "devices", timeout_s=machine.TIMEOUT_S))
                 except DriverError:
                     devices.update(uuid, {})  # The next check tries again.
                     raise
             if any(not self._owns(guest, node) for node in _usb_nodes(guest)):
-                self.run_helper(guest, "usb")
+                self.if_running(guest, partial(self.run_helper, guest, "usb"))
         return []
 
     def _owns(self, guest: Guest, node: str) -> bool:
@@ -364,7 +376,13 @@ class LxcDriver(ContainerControl):
     def troubles(self) -> list[Trouble]:
         since = time.time() - OOM_ISSUE_S
         return [*super().troubles(), *self.disk_faults.troubles(), *self._shares.troubles()] + [
-            Trouble(what=f"container {uuid} ran {out_of_memory.WHAT}", remedy=remedy, server=uuid, key="out of memory")
+            Trouble(
+                what=f"container {uuid} ran {out_of_memory.WHAT}",
+                remedy=remedy,
+                server=uuid,
+                key="out of memory",
+                title=f"Server {uuid} ran out of memory",
+            )
             for uuid, guest in self._guests.items()
             if (remedy := out_of_memory.remedy_if_recent(guest.directory, since))
         ]
@@ -396,8 +414,6 @@ class LxcDriver(ContainerControl):
 
     def kill(self, guest: Guest) -> None:
         self.disk_faults.abandon(guest)
-        with suppress(OSError):  # This file suspends the restart policy.
-            atomic_file.write(guest.directory / monitor.STOPPING, b"", sync=False)
         self._lxc("stop", guest, "--kill")
 
     def set_paused(self, guest: Guest, is_paused: bool) -> None:
@@ -406,6 +422,19 @@ class LxcDriver(ContainerControl):
             if guest.is_being_copied or not guest.is_paused:  # A copy needs a flush, which would wait.
                 raise DriverError(f"the container is {reason}")
             return  # It is already frozen, and the user's marker keeps it so.
+        if is_paused:
+            self.start_holds.take(guest, PAUSED)
+            self.if_running(guest, partial(self._freeze, guest, True))
+            return
+        try:
+            self._freeze(guest, False)
+        except DriverError:
+            if counters.init_age_s(guest) is not None:  # Otherwise, the pause has only held back the next start.
+                raise
+        finally:
+            self.start_holds.release(guest, PAUSED)
+
+    def _freeze(self, guest: Guest, is_paused: bool) -> None:
         with suppress(OSError, LookupError):  # The container is between two starts.
             if (freezer := counters.freezer_of(guest)).name == counters.FREEZER_V1:
                 _set_freezer(freezer, "FROZEN" if is_paused else "THAWED")
@@ -413,25 +442,30 @@ class LxcDriver(ContainerControl):
                 disk_faults.set_frozen(guest, False)
         self._lxc("freeze" if is_paused else "unfreeze", guest)
         if is_paused:
-            flush(self, guest)
+            flush_running(self, guest)
 
     def attach_interface(self, instance: Instance, port: Port) -> None:
         guest = self.guest(instance.uuid)
         with self.step(f"attaching an interface to guest {guest.uuid}"):
             if not any(line.startswith(f"{port.peer} ") for line in self._ports(guest)):
                 self._write_ports(guest, [*self._ports(guest), _port_line(port)])
-            if (setup := Setup.of(guest)).is_application:
-                setup.network[port.mac] = application.addressing_of(port)
+            setup = Setup.of(guest)
+            if setup.is_application and setup.network.get(port.mac) != (wanted := application.addressing_of(port)):
+                setup.network[port.mac] = wanted
                 setup.save(guest)
-            if not guest.monitor or not _exists(port.peer):
-                return
-            pid = self.init_pid(guest)
-            used = {one["ifname"] for one in json.loads(machine.run("nsenter", "-t", pid, "-n", "ip", "-j", "link"))}
-            name = next(name for number in count() if (name := f"eth{number}") not in used)
-            machine.run("ip", "link", "set", "dev", port.peer, "address", port.mac, "mtu", port.mtu)
-            machine.run("ip", "link", "set", "dev", port.peer, "netns", pid, "name", name, "up")
-            if setup.is_application:
-                self.run_helper(guest, "network", port.mac)
+            if _exists(port.peer) and not counters.awaits_start(guest):
+                self.if_running(guest, partial(self._move_in, guest, port))
+
+    def _move_in(self, guest: Guest, port: Port) -> None:
+        if not _exists(port.peer):  # A start has just taken it.
+            return
+        pid = self.init_pid(guest)
+        used = {one["ifname"] for one in json.loads(machine.run("nsenter", "-t", pid, "-n", "ip", "-j", "link"))}
+        name = next(name for number in count() if (name := f"eth{number}") not in used)
+        machine.run("ip", "link", "set", "dev", port.peer, "address", port.mac, "mtu", port.mtu)
+        machine.run("ip", "link", "set", "dev", port.peer, "netns", pid, "name", name, "up")
+        if Setup.of(guest).is_application:
+            self.run_helper(guest, "network", port.mac)
 
     def detach_interface(self, uuid: str, port: Port) -> None:
         """Remove the port from the definition. The interface disappears when the host deletes its end of the pair."""
@@ -448,6 +482,7 @@ class LxcDriver(ContainerControl):
     def stopped(self, guest: Guest) -> None:
         """Delete the veth pairs that the kernel would delete only later, and take back the shared devices."""
         self.disk_faults.abandon(guest)
+        self.start_holds.release(guest, PAUSED)
         devices.update(guest.uuid, {})
         was_requested = self._stop_requests.pop(guest.uuid, None) is not None or guest.is_killed
         if not was_requested and (remedy := out_of_memory.remedy_if_recent(guest.directory, time.time() - OOM_CAUSE_S)):

@@ -72,11 +72,13 @@ def _faults_of(guest: Guest) -> list[Trouble]:
     script, restart, found = counters.script_of(guest), f"run `nova0 restart {guest.uuid}`", []
     if _has_lost_guard(guest):
         what = f"the guard of the shares of container {guest.uuid} has exited, so mount and some chmod calls fail"
-        found.append(Trouble(what=what, remedy=restart, server=guest.uuid, key="guard"))
+        title = f"Server {guest.uuid} cannot fully use its shares: their guard has exited"
+        found.append(Trouble(what=what, remedy=restart, server=guest.uuid, key="guard", title=title))
     if not _bindfs_answers(f"/proc/{script}/root{directory_mounts.SERVED}"):
         what = f"a shared directory of container {guest.uuid} does not answer, because bindfs has exited or hangs"
         remedy = f"check that the host can read the directory, and {restart}"
-        found.append(Trouble(what=what, remedy=remedy, server=guest.uuid, key="bindfs"))
+        title = f"Server {guest.uuid} has lost a shared directory"
+        found.append(Trouble(what=what, remedy=remedy, server=guest.uuid, key="bindfs", title=title))
     return found if found and counters.script_of(guest) == script else []
 
 

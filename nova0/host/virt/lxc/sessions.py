@@ -9,7 +9,6 @@ import signal
 import stat
 import struct
 import termios
-import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from functools import partial
@@ -24,7 +23,7 @@ from gevent.pool import Group
 
 from nova0.exec_protocol import Channel, Login, Start, frame, frames
 from nova0.host.virt.consoles import ConsoleSocket, GuestConsoles, ended
-from nova0.host.virt.lxc import directories
+from nova0.host.virt.lxc import counters, directories
 from nova0.host.virt.lxc.control import ContainerControl
 from nova0.host.virt.lxc.setup import Setup
 from nova0.host.virt.supervised import machine
@@ -59,6 +58,10 @@ class ContainerConsoles(GuestConsoles):
             raise NotRunning(f"{host}: server {uuid} is {reason}")
         if not guest.monitor or guest.is_paused:
             raise NotRunning(f"{host}: server {uuid} is not running: start it first")
+        if counters.init_age_s(guest) is None:
+            status = self._driver.exits(guest).last_status
+            after = "" if status is None else f" after it exited with status {status}"
+            raise NotRunning(f"{host}: server {uuid} is restarting{after}: see `nova0 log {uuid}`")
         near, far = socket.socketpair()
         owner = self._driver.running_id_of(guest) + Setup.of(guest).uid
         session = _Session(near, is_framed=kind is ConsoleKind.EXEC, owner=owner)
@@ -66,6 +69,7 @@ class ContainerConsoles(GuestConsoles):
         return SocketEnd(far, host, DriverError) if kind is ConsoleKind.EXEC else ConsoleSocket(far, ended(host, uuid))
 
     def _command(self, guest: Guest, start: Start) -> list[str]:
+        self._driver.init_pid(guest)  # This waits for a start to complete, and fails if the program has exited.
         setup, program = Setup.of(guest), start.command
         uid, gid = (0, 0) if start.as_root else (setup.uid, setup.gid)
         if start.login:
@@ -92,8 +96,7 @@ class ContainerConsoles(GuestConsoles):
     def _login(self, guest: Guest, login: Login, line: str) -> list[str]:
         if Setup.of(guest).is_application:
             raise DriverError("an OCI container has no logins")
-        fields = Path(f"/proc/{self._driver.init_pid(guest)}/stat").read_bytes().rpartition(b")")[2].split()
-        age_s = time.clock_gettime(time.CLOCK_BOOTTIME) - int(fields[19]) / os.sysconf("SC_CLK_TCK")
+        age_s = counters.init_age_s(guest) or 0
         wait_s, env = max(0, int(BOOT_WAIT_S - age_s)), [f"{name}={value}" for name, value in login.env.items()]
         return ["/bin/sh", "-c", _LOGIN_SCRIPT, "nova0", login.user, str(wait_s), line, *env]
 

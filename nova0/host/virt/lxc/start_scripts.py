@@ -7,7 +7,7 @@ from pathlib import Path
 
 from nova0.host.virt.lxc import config, directories, out_of_memory
 from nova0.host.virt.lxc import disks as files
-from nova0.host.virt.lxc.control import DIRECTORIES_CONFIG
+from nova0.host.virt.lxc.control import DIRECTORIES_CONFIG, START_SCRIPT
 from nova0.host.virt.lxc.setup import Setup
 from nova0.host.virt.supervised.driver import Guest
 from nova0.system import atomic_file, programs
@@ -26,6 +26,18 @@ def write(guest: Guest, setup: Setup, first_id: int) -> None:
     for name, text in scripts.items():
         if not (path := guest.directory / name).exists() or path.read_text() != text:
             atomic_file.write(path, text, sync=False)
+
+
+def current_command(guest: Guest) -> list[str]:
+    """Return the container's command with the start.sh of this installation."""
+    command = list(guest.definition.command)
+    command[len(files.PRIVATE_MOUNTS)] = START_SCRIPT
+    return command
+
+
+def has_program(guest: Guest) -> bool:
+    """Return whether start.sh gets the command of an OCI image."""
+    return len(guest.definition.command) > len(files.PRIVATE_MOUNTS) + 3
 
 
 def root_disk_of(guest: Guest) -> Path:

@@ -8,7 +8,7 @@ import shutil
 import signal
 import time
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from functools import partial
 
 import gevent
@@ -59,6 +59,12 @@ def mount_of(volume: AttachedVolume, socket: VolumeSource) -> VolumeMount:
 
 def flush(driver: ContainerControl, guest: Guest) -> None:
     """Write the cached data of a container's volumes. Raise DriverError if its disks wait."""
+    if Setup.of(guest).volumes:
+        driver.if_running(guest, partial(flush_running, driver, guest))
+
+
+def flush_running(driver: ContainerControl, guest: Guest) -> None:
+    """Implement `flush` for a caller that is inside `if_running`."""
     for id in Setup.of(guest).volumes:
         if pid := _mounted_by(guest, id):
             sync = partial(machine.run, "sync", "--file-system", f"/proc/{pid}/root{volume_mount.MOUNTED}")
@@ -95,18 +101,23 @@ class ContainerVolumes(GuestVolumes):
             setup.first_id = self._driver.first_id_of(guest)
             setup.volumes.setdefault(volume.attachment_id, mount_of(volume, source))
             setup.save(guest)
-            if guest.monitor:
-                self._driver.run_helper(guest, "attach", volume.attachment_id)
+            self._driver.if_running(guest, partial(self._driver.run_helper, guest, "attach", volume.attachment_id))
 
     def detach(self, uuid: str, attachment_id: str, check: Callable[[], None]) -> None:
         guest, deadline = self._driver.guest(uuid), time.monotonic() + DETACH_TIMEOUT_S
         setup = Setup.of(guest)
         if attachment_id not in setup.volumes:
             return
-        with self._driver.step(f"unmounting {setup.volumes[attachment_id].path}"):
-            if guest.monitor and (pid := _mounted_by(guest, attachment_id)):
+
+        def unmount() -> None:
+            if pid := _mounted_by(guest, attachment_id):
                 self._driver.run_helper(guest, "detach", attachment_id)
                 os.kill(pid, signal.SIGTERM)
+
+        with self._driver.step(f"unmounting {setup.volumes[attachment_id].path}"), ExitStack() as hold:
+            self._driver.start_holds.take(guest, attachment_id)  # A start would mount the volume again.
+            hold.callback(self._driver.start_holds.release, guest, attachment_id)
+            self._driver.if_running(guest, unmount)
             while _mounted_by(guest, attachment_id):
                 if time.monotonic() > deadline:
                     raise DriverError("the container still uses the volume under another path: stop it first")

@@ -32,7 +32,7 @@ from nova0.host.virt.driver import Driver, Found, GuestDisks, GuestEvent, disk_n
 from nova0.host.virt.libvirt.console_log import tail
 from nova0.host.virt.supervised import machine, monitor
 from nova0.objects.errors import DriverError, ImageUnusable, InstanceNotFound, NoSpace, NotRunning, NotSupported
-from nova0.objects.host import Trouble
+from nova0.objects.host import Exits, Trouble
 from nova0.objects.instance import Instance
 from nova0.objects.states import ConsoleKind, PowerState
 from nova0.relay import End
@@ -65,6 +65,7 @@ class Guest:
     off: Event = field(default_factory=Event)
     is_killed: bool = False
     reason: str = ""
+    recovered_at: int = -1  # The guest has run steadily after this number of restarts.
     is_being_copied: bool = False  # A pause then belongs to a backup or a snapshot, and ends if the agent restarts.
 
     @property
@@ -81,6 +82,7 @@ class SupervisedDriver(Driver):
 
     first_id: ClassVar[int]  # The guest in slot N has `ids_per_guest` user and group IDs, from `first_id_of`.
     ids_per_guest: ClassVar[int]
+    failure: ClassVar[str] = "it ended unexpectedly"  # This describes a command that has failed.
 
     def __init__(self, host: str, cluster_id: str, state_dir: Path, **addresses: str) -> None:
         super().__init__(host, cluster_id, state_dir, **addresses)
@@ -113,6 +115,15 @@ class SupervisedDriver(Driver):
 
     def stopped(self, guest: Guest) -> None:
         """Clean up after the guest's processes have ended, before the guest counts as off."""
+
+    def exits(self, guest: Guest) -> Exits:
+        """Return how a guest has ended by itself. The guest's files have this, so it outlasts the agent."""
+        if guest.monitor or (guest.directory / monitor.STOPPING).exists():
+            return Exits()
+        if not (text := tail(guest.directory / monitor.STATUS, 16)):  # The monitor was killed, or the host lost power.
+            return Exits(failure="its monitor process was killed" if guest.reason else "")
+        status = 128 - number if (number := int(text)) < 0 else number
+        return Exits(last_status=status, failure=f"{self.failure} with status {status}" if status else "")
 
     def start_timeout_s(self, guest: Guest) -> float:
         return START_TIMEOUT_S
@@ -204,7 +215,7 @@ class SupervisedDriver(Driver):
         with self.step(f"starting guest {uuid}"):
             for name in (monitor.STATUS, monitor.STOPPING, PAUSED, COPYING):
                 (guest.directory / name).unlink(missing_ok=True)
-            guest.is_killed, guest.reason = False, ""
+            guest.is_killed, guest.reason, guest.recovered_at = False, "", -1
             machine.run(sys.executable, "-I", "-S", monitor.__file__, guest.directory, *guest.definition.command)
             self._watch(guest)
             self.on_event(GuestEvent(uuid=uuid, kind="started"))
@@ -266,6 +277,8 @@ class SupervisedDriver(Driver):
         deadline = time.monotonic() + KILL_TIMEOUT_S
         while guest.monitor:
             guest.is_killed = True
+            with suppress(OSError):  # This file suspends the restart policy, and marks the end as requested.
+                atomic_file.write(guest.directory / monitor.STOPPING, b"", sync=False)
             with suppress(DriverError, OSError):  # The guest may be between the two halves of a reboot.
                 self.kill(guest)
             if not guest.off.wait(1.0) and time.monotonic() > deadline:
@@ -362,7 +375,11 @@ class SupervisedDriver(Driver):
         if guest is None or not guest.definition.command:
             return None
         state = PowerState.PAUSED if guest.is_paused else PowerState.RUNNING if guest.monitor else PowerState.SHUTDOWN
-        return Found(uuid=uuid, power_state=state, generation=guest.definition.generation, reason=guest.reason)
+        exits = self.exits(guest)
+        if guest.is_killed:  # On a full disk, no file says so.
+            exits = msgspec.structs.replace(exits, failure="", is_restarting=False)
+        generation = guest.definition.generation
+        return Found(uuid=uuid, power_state=state, generation=generation, reason=guest.reason, exits=exits)
 
     def found(self) -> list[Found]:
         return [found for uuid in list(self._guests) if (found := self.find(uuid))]
@@ -377,9 +394,9 @@ class SupervisedDriver(Driver):
 
     def guest(self, uuid: str) -> Guest:
         """Return a defined guest. Raise InstanceNotFound."""
-        if self.find(uuid) is None:
+        if (guest := self._guests.get(uuid)) is None or not guest.definition.command:
             raise InstanceNotFound(f"{self.host}: guest {uuid} was not found on this host")
-        return self._guests[uuid]
+        return guest
 
     @contextmanager
     def step(self, what: str) -> Iterator[None]:

@@ -64,6 +64,7 @@ class UmlDriver(SupervisedDriver):
     }
     first_id: ClassVar[int] = 0x7FF0_0000  # This is above the range of the lxc driver.
     ids_per_guest: ClassVar[int] = 1
+    failure: ClassVar[str] = "its kernel panicked or was killed, and ended"
     _version = "0"
 
     def check(self) -> None:

@@ -8,6 +8,7 @@ from typing import Any
 from nova0.host.virt.driver import Found
 from nova0.host.virt.libvirt import console_log, domain_state, guest_xml
 from nova0.host.virt.libvirt.library import libvirt
+from nova0.objects.host import Exits
 from nova0.objects.states import PowerState
 
 
@@ -49,13 +50,15 @@ def found(domain: Any, cluster_id: str, instances: Path) -> Found | None:
         if error.get_error_code() == libvirt.VIR_ERR_NO_DOMAIN:
             return None
         raise
+    disk_error = state == libvirt.VIR_DOMAIN_PAUSED and why == libvirt.VIR_DOMAIN_PAUSED_IOERROR
     return Found(
         uuid=domain.UUIDString(),
         power_state=PowerState.SUSPENDED if saved else domain_state.power_state(state),
         generation=int(ours.get("generation", 0)),
         reason=reason,
-        disk_error=state == libvirt.VIR_DOMAIN_PAUSED and why == libvirt.VIR_DOMAIN_PAUSED_IOERROR,
+        disk_error=disk_error,
         no_space=no_space,
+        exits=Exits(failure="" if disk_error else domain_state.failure(reason)),
     )
 
 
