@@ -47,6 +47,7 @@ from nova0.mesh.streams.stream import Stream
 from nova0.mesh.surface import HOST
 from nova0.objects import fields
 from nova0.objects.diagnostics import Check, Diagnostics, HostLoad
+from nova0.objects.host import Exits
 from nova0.objects.instance import Instance
 from nova0.objects.share import Share
 from nova0.objects.states import ConsoleKind
@@ -208,6 +209,10 @@ class Guests:
 
     def share_warnings(self, host: str, instance_uuid: str) -> list[str]:
         return self._controller.bus.stub(ComputeAPI, host).share_warnings(instance_uuid)
+
+    def exits(self, host: str, instance_uuid: str) -> Exits | None:
+        found = self._controller.bus.stub(ComputeAPI, host).inspect(instance_uuid)
+        return found.exits if found else None
 
     def screenshot(self, host: str, instance_uuid: str, project_id: str) -> bytes:
         """Raises as `console_log`."""

@@ -66,7 +66,7 @@ class _DeferredGuests:
         self.notifications.append(partial(self._guests.update_metadata, *instance_uuids))
 
     console = console_kinds = console_log = screenshot = tunnel = expose = _refuse
-    check_share = share_warnings = diagnostics = doctor = loads = metrics = live_metrics = _refuse
+    check_share = share_warnings = exits = diagnostics = doctor = loads = metrics = live_metrics = _refuse
 
 
 class _HostsNeeded(Exception):

@@ -24,6 +24,7 @@ from nova0.controller.hosts.status import HostStatus as HostStatus
 from nova0.controller.quota.images import Uploads
 from nova0.metrics import Family
 from nova0.objects.diagnostics import Check, Diagnostics, HostLoad
+from nova0.objects.host import Exits
 from nova0.objects.redundancy import Redundancy
 from nova0.objects.share import Share
 from nova0.objects.states import ConsoleKind
@@ -61,6 +62,9 @@ class Guests(Protocol):
 
     def share_warnings(self, host: str, instance_uuid: str) -> list[str]:
         """Return what the shared directories of a container lack, compared with the host's own."""
+
+    def exits(self, host: str, instance_uuid: str) -> Exits | None:
+        """Return the guest's exits, or None if the guest is missing or the host's release does not report them."""
 
     def doctor(self, host: str) -> list[Check]: ...
 

@@ -57,6 +57,9 @@ class FakeGuests:
     def console_log(self, host: str, instance_uuid: str, most_bytes: int) -> bytes:
         return self.logs.get(instance_uuid, b"")[-most_bytes:]
 
+    def exits(self, host: str, instance_uuid: str) -> None:
+        return None
+
     def diagnostics(self, host: str, instance_uuid: str) -> Any:
         raise NotSupported(f"{host} is made up")
 

@@ -101,6 +101,7 @@ SPEC = ServiceSpec(
     ),
     checks=(
         Check("backup_plans", "compute.backup_health:issues"),
+        Check("servers", "compute.hosts.exits:issues", concerns_servers=True),
         Check("disk_space", "compute.usage_history.full_disks:check", concerns_servers=True),
     ),
     cells=Cells.COPIED,

@@ -29,6 +29,7 @@ from nova0.controller.hosts import privacy
 from nova0.controller.image import boot_image, catalogue
 from nova0.controller.image.service import images
 from nova0.controller.servers import instances, preconditions, server_actions
+from nova0.mesh.errors import MeshError
 from nova0.objects import oci
 from nova0.objects.states import VmState
 
@@ -134,11 +135,11 @@ class UpdateApplication(Workflow[UpdateState]):
         return Done(next="prune")
 
     def watch(self) -> Done | RetryAfter:
-        """Wait for the program to exit. Under a restart policy, only the console log shows that."""
+        """Wait for the program to exit. Under a restart policy, the server's state does not show that."""
         state, now = self.state, self.context.store.clock.now()
         try:
-            log = console.output(self._caller.services, state.server_id, self._caller.context, None)
-        except console.HostDoesNotAnswer:
+            has_exited = self._has_exited()
+        except (console.HostDoesNotAnswer, MeshError):
             state.waited_s += WATCH_INTERVAL_S
             if state.waited_s > oci.WATCH_S:
                 raise
@@ -147,13 +148,8 @@ class UpdateApplication(Workflow[UpdateState]):
         if self.context.store.read(self._was_stopped):
             state.problem = f"{state.label} was updated, but another request stopped it before it was verified"
             return Done(next="finish")
-        log_hash, exits = hashlib.sha256(log.encode()).hexdigest(), log.count(oci.EXIT_NOTE)
-        # The count can stay the same, because only the end of a long log is returned.
-        is_waiting_to_restart = log_hash != state.log_hash and oci.EXIT_NOTE in log.rstrip().rpartition("\n")[2]
-        has_exited = state.deadline is not None and (exits > state.exits or is_waiting_to_restart)
         if has_exited or server.vm_state in (VmState.STOPPED, VmState.ERROR):
             return self._crashed("did not stay up")
-        state.log_hash, state.exits = log_hash, exits
         if state.deadline is None:
             state.deadline = now + state.options.watch_s
         return RetryAfter(seconds=WATCH_INTERVAL_S) if now < state.deadline else Done(next="prune")
@@ -262,6 +258,19 @@ class UpdateApplication(Workflow[UpdateState]):
             return True
         Rebuild.accept(server, context, RebuildOptions(image_id=image.id))
         return False
+
+    def _has_exited(self) -> bool:
+        """Return whether the new program has exited. A host of release 0.4.0 shows that only in the console log."""
+        state, services, host = self.state, self._caller.services, self.context.store.read(self._server).host
+        if host and (reported := services.guests.exits(host, state.server_id)):
+            return reported.last_status is not None
+        log = console.output(services, state.server_id, self._caller.context, None)
+        log_hash, exits = hashlib.sha256(log.encode()).hexdigest(), log.count(oci.EXIT_NOTE)
+        # The count can stay the same, because only the end of a long log is returned.
+        is_waiting_to_restart = log_hash != state.log_hash and oci.EXIT_NOTE in log.rstrip().rpartition("\n")[2]
+        has_exited = state.deadline is not None and (exits > state.exits or is_waiting_to_restart)
+        state.log_hash, state.exits = log_hash, exits
+        return has_exited
 
     def _was_stopped(self) -> bool:
         rebuild = self._operation(Rebuild.kind)

@@ -12,7 +12,7 @@ import msgspec
 from peewee import fn
 
 from nova0.controller.compute import migrations
-from nova0.controller.compute.hosts import kept_copies, outdated_servers
+from nova0.controller.compute.hosts import exits, kept_copies, outdated_servers
 from nova0.controller.conductor import instance_actions, kinds
 from nova0.controller.db.base_table import now
 from nova0.controller.db.changes.batch import ADMINS
@@ -69,6 +69,7 @@ def host_reported(state: HostState) -> Reported:
         columns["generation"] = known.generation + 1
     if known.state | {"metrics": None} != reported | {"metrics": None}:  # its load shows nowhere, and is never still
         publish("hosts", ADMINS)
+        exits.publish_changes(state.host, known.state.get("exits", {}), reported["exits"])
     HostRow.change({"host": state.host}, **{name: new for name, new in columns.items() if getattr(known, name) != new})
     return Reported.SAME if same else Reported.CHANGED
 

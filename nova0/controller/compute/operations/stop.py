@@ -13,6 +13,12 @@ from nova0.objects.host import GuestInfo
 from nova0.objects.states import PowerState, TaskState, VmState
 
 SHUTDOWN_TIMEOUT_S = 60.0  # Nova's shutdown_timeout
+# This stops a server that has stopped by itself, so that its host no longer expects it to run.
+DISMISS = Task(
+    name="dismiss the failure of",
+    allowed=Rule(vm_states=frozenset({VmState.STOPPED}), must_have_host=True),
+    state=TaskState.POWERING_OFF,
+)
 
 
 class StopState(State):
