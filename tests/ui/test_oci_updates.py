@@ -1,5 +1,7 @@
 """The web UI launches a real OCI container, changes its settings, updates it and takes the way back."""
 
+import re
+
 import pytest
 from playwright.sync_api import expect
 
@@ -96,6 +98,9 @@ def test_an_application_is_configured_updated_and_rolled_back(lab, tab):
     expect(tab.dialog).to_have_count(0)
     tab.page.reload()  # The controller continues without the tab.
     expect(tab.main).to_contain_text("The new version of web did not stay up", timeout=UPDATE_MS)
+    expect(tab.status).to_have_text(re.compile(r"Restarting\s*restarts: \d+\s*exit status 3"))
+    expect(tab.card("Details")).to_contain_text("Last exit status3")
+    expect(tab.main).to_contain_text("server web is failing: its program exited with status 3")
     tab.do("Go back to the previous version")
     expect(card).to_contain_text(digest)
     expect(card.get_by_role("button", name="Update")).to_be_enabled()
@@ -106,3 +111,8 @@ def test_an_application_is_configured_updated_and_rolled_back(lab, tab):
     assert lab.json("show", "web")["expires_at"]
     tab.do("Set the expiry")
     assert not lab.json("show", "web")["expires_at"]
+
+    lab.do("set", "web", "--restart", "no", "--command", "'sleep 2; exit 4'")
+    expect(tab.status).to_have_text(re.compile(r"Failed\s*exit status 4"))
+    tab.click("Dismiss the failure")
+    expect(tab.status).to_have_text("Stopped")

@@ -17,8 +17,8 @@ CRASH = "echo migrated >/data/file; sync; sleep 1; exit 3"
 class ApplicationLab(MixedLab):
     """The controller may pull `app`. Only the command line can pull `local_app`, which has the same images."""
 
-    def __init__(self, switch, cache, image, directory):
-        super().__init__(switch, cache, image, hosts=1, drivers="lxc")
+    def __init__(self, switch, cache, image, directory, hosts=1):
+        super().__init__(switch, cache, image, hosts=hosts, drivers="lxc")
         self.remote, self._layout, self._version = switch.host(), oci.build(directory), 0
         self.app, self.local_app = (f"docker://{self.remote.address}:{port}/app" for port in (5443, 5444))
         self.options |= {
@@ -57,8 +57,9 @@ class ApplicationLab(MixedLab):
 
 
 @contextmanager
-def application_lab(switch, cache, image, directory, *options):
-    lab = ApplicationLab(switch, cache, image, directory)
+def application_lab(switch, cache, image, directory, *options, hosts=1, variables=()):
+    lab = ApplicationLab(switch, cache, image, directory, hosts)
+    lab.options.update(variables)
     address, namespace = lab.remote.address, lab.remote.namespace
     try:
         with (

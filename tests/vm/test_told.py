@@ -3,6 +3,7 @@ guest shown as running, ready or reachable when it is not."""
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import signal
@@ -76,7 +77,7 @@ def test_a_deleted_screen_is_back_and_a_deleted_console_log_is_told(lab: Lab) ->
     wait_until(lambda: (folder / "vnc").is_socket(), "the screen is back")
     (folder / "console.log").rename(folder / "other.log")
     wait_until(lambda: "console log was deleted" in (lab.servers()["one"]["reason"] or ""), "the lost log is told")
-    assert "reboot --hard" in lab.servers()["one"]["reason"]
+    assert "nova0 restart --hard" in lab.servers()["one"]["reason"]
     assert "console log was deleted" in lab.nova0("lab1", "doctor", check=False)
     (folder / "other.log").rename(folder / "console.log")
     wait_until(lambda: lab.servers()["one"]["reason"] is None, "nothing is told any more")
@@ -122,8 +123,32 @@ def test_a_guest_that_got_no_address_is_not_said_to_be_ready(lab: Lab) -> None:
         lab.nova0("lab1", "rm", "mute", timeout_s=60)
 
 
+def failures(lab: Lab) -> list[str]:
+    return [line for line in lab.nova0("lab1", "doctor", check=False).splitlines() if "server one has failed" in line]
+
+
+def test_a_reboot_and_a_poweroff_from_inside_are_no_failures(lab: Lab) -> None:
+    def boots() -> int:
+        assert lab.servers()["one"]["failure"] is None
+        return lab.nova0("lab1", "log", "one").count("nova0-tiny ready:")
+
+    before = boots()
+    lab.nova0("lab1", "ssh", "one", "reboot", check=False)
+    wait_until(lambda: boots() > before, "it has rebooted", timeout_s=180, interval_s=2)
+    lab.nova0("lab1", "ssh", "one", "poweroff", check=False)
+    wait_until(lambda: lab.servers()["one"]["status"] == "SHUTOFF", "it is shown off")
+    assert json.loads(lab.nova0("lab1", "show", "one", "--json"))["failure"] is None and not failures(lab)
+    lab.nova0("lab1", "start", "one")
+    wait_until(lambda: answers(lab), "it is back", timeout_s=180, interval_s=2)
+
+
 def test_a_kernel_that_panics_is_shown_with_its_last_words(lab: Lab) -> None:
     after_logout = "(while kill -0 $PPID; do sleep 1; done; echo c >/proc/sysrq-trigger) >/dev/null 2>&1 &"
     lab.nova0("lab1", "ssh", "one", after_logout)
     wait_until(lambda: lab.servers()["one"]["status"] == "SHUTOFF", "it is shown off")
     assert "the guest's kernel panicked (sysrq triggered crash)" in lab.servers()["one"]["reason"]
+    wait_until(lambda: lab.servers()["one"]["failure"] == "its kernel panicked", lab.servers)
+    [issue] = failures(lab)
+    assert "server one has failed: its kernel panicked" in issue
+    assert "is already stopped" in lab.nova0("lab1", "stop", "one")
+    wait_until(lambda: not failures(lab), "the failure is dismissed")

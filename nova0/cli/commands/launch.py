@@ -153,6 +153,7 @@ def run(args: argparse.Namespace) -> Result:
     from nova0.cli.machine import settings
     from nova0.cli.servers import (
         application_settings,
+        exits,
         host_dependencies,
         host_view,
         instant,
@@ -215,13 +216,19 @@ def run(args: argparse.Namespace) -> Result:
         mount_warnings.warn(cloud, server_id, args.name)
     if oci.is_oci(image):
         application_settings.warn_of_unmounted_volumes(cloud, server_id, args.name)
+    exited = exits.of_server(cloud, server_id, waits=True) if oci.is_oci(image) and not args.no_wait else {}
     addresses = servers.addresses(server)
     lan_address = networks.lan_address(server, networks.required_lan(cloud)) if args.lan else None
 
     def print_text() -> None:
         if args.no_wait:
             print(f"{args.name} is being created: see `nova0 ps`")
-        elif server["status"] == "SHUTOFF" and not args.spare:
+        elif exited.get("failure"):
+            state = "is restarting after a failure" if exited["is_restarting"] else "has failed"
+            print(
+                f"{args.name} {state}: {terminal.cell(exited['failure'])}: see `nova0 log {servers.typed(args.name)}`"
+            )
+        elif (server["status"] == "SHUTOFF" and not args.spare) or exited.get("last_status") == 0:
             print(f"{args.name} has run and exited: see `nova0 log {servers.typed(args.name)}`")
         elif args.spare:
             print(f"{args.name} is in the warm pool: the next matching `nova0 launch --instant` takes it")
@@ -239,7 +246,7 @@ def run(args: argparse.Namespace) -> Result:
 
     stages = {stage: round(seconds, 2) for stage, seconds in progress.stages}
     shown = {"id": server_id, "name": args.name, "status": server["status"], "addresses": addresses}
-    shown |= {"lan_address": lan_address, "stages": stages, "instant": is_clone, "created": True}
+    shown |= {"lan_address": lan_address, "stages": stages, "instant": is_clone, "created": True} | exits.fields(exited)
     return Result(shown, print_text)
 
 
@@ -247,7 +254,7 @@ def _report_existing(cloud: "Cloud", args: argparse.Namespace) -> Result:
     """Report the server that --if-missing has found. A server whose creation has failed is an error."""
     from nova0.cli.cloud import networks
     from nova0.cli.failure import Failure
-    from nova0.cli.servers import servers
+    from nova0.cli.servers import exits, servers
 
     server = servers.find(cloud, args.name)
     if server["status"] == "ERROR":
@@ -256,4 +263,5 @@ def _report_existing(cloud: "Cloud", args: argparse.Namespace) -> Result:
     lan_address = networks.lan_address(server, networks.required_lan(cloud)) if args.lan and args.json else None
     shown = {"id": server["id"], "name": args.name, "status": server["status"], "addresses": servers.addresses(server)}
     shown |= {"lan_address": lan_address, "stages": {}, "instant": None, "created": False}
+    shown |= exits.fields(exits.of_server(cloud, server["id"]))
     return Result(shown, f"{args.name} already exists and is {server['status']}: nothing was created")

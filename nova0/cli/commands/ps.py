@@ -6,6 +6,9 @@ controller's machine.
 
 In a cloud with cells, CELL shows the cell of each server. The servers of an unreachable cell show UNKNOWN.
 
+RESTARTS and LAST EXIT appear if the program of a container has exited since the server was started. They show how
+often its restart policy has started it again, and the exit status.
+
 Notes below the table explain why a server is in ERROR or was unexpectedly paused or stopped, for example by a full disk
 or a kernel panic. They also list servers whose guest is missing, and host health issues with suggested fixes.
 
@@ -53,7 +56,7 @@ def _servers(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import cells
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.machine import settings
-    from nova0.cli.servers import host_view, platforms, servers
+    from nova0.cli.servers import exits, host_view, platforms, servers
     from nova0.controller.auth import expiry as times
 
     state_path = settings.folder(args)
@@ -64,6 +67,7 @@ def _servers(args: argparse.Namespace) -> Result:
     hosts = host_view.with_incompatible(hosts, troubles)
     zones = {server["id"]: server.get("OS-EXT-AZ:availability_zone") for server in found}
     sites = cells.sites(cloud) if any(zones[id] and not one.host for id, one in hosts.items()) else {}
+    exited = exits.listed(host_view.with_host_names(cloud) if args.all else cloud) if found else {}
     updates = {}
     if args.updates:
         from nova0.cli.servers import applications
@@ -85,6 +89,7 @@ def _servers(args: argparse.Namespace) -> Result:
             "expires_at": times.of(server.get("metadata") or {}),
             "fault": (server.get("fault") or {}).get("message"),
             "reason": None,
+            **exits.fields(exited.get(server["id"], {})),
             "update": updates[server["id"]][0] if server["id"] in updates else None,
             "update_error": (updates[server["id"]][1] or None) if server["id"] in updates else None,
         }
@@ -101,7 +106,10 @@ def _servers(args: argparse.Namespace) -> Result:
     for number in odd[:MOST_ASKED]:
         rows[number]["reason"] = servers.reason(viewer, found[number]) or None
     for row in rows:
-        row["reason"] = row["reason"] or "; ".join(troubles.get(row["id"], [])) or None
+        issues = troubles.get(row["id"], [])
+        if row["reason"]:  # The action of a stop does not have the exit status.
+            issues = [row["reason"], *(issues if row["failure"] and row["last_exit_status"] else ())]
+        row["reason"] = "; ".join(issues) or None
 
     def print_notes() -> None:
         for line in platforms.emulation_notes(cloud, state_path) if found else ():
@@ -112,8 +120,9 @@ def _servers(args: argparse.Namespace) -> Result:
 
 def _print_servers(rows: list[dict[str, Any]], *, has_cells: bool, has_updates: bool) -> None:
     titles = ["NAME", "STATUS", *(["CELL"] if has_cells else []), "HOST", "HOST STATE", "ADDRESS", "AGE"]
+    has_exits = any(row["restarts"] or row["last_exit_status"] for row in rows)
     show_table(
-        titles + ["UPDATE"] * has_updates,
+        titles + ["RESTARTS", "LAST EXIT"] * has_exits + ["UPDATE"] * has_updates,
         [
             [
                 row["name"],
@@ -123,6 +132,7 @@ def _print_servers(rows: list[dict[str, Any]], *, has_cells: bool, has_updates: 
                 row["host_state"] or "-",
                 " ".join(row["addresses"]) or "-",
                 age(row["age_s"]),
+                *["-" if row[key] is None else str(row[key]) for key in ("restarts", "last_exit_status") if has_exits],
                 *[row["update"] or "-"] * has_updates,
             ]
             for row in rows

@@ -39,7 +39,10 @@ def run(args: argparse.Namespace) -> Result:
 def _lines(server: dict[str, Any]) -> Iterator[tuple[str, str | None]]:
     from nova0.cli.servers import application_settings, host_dependencies, resource_usage, servers, shares, sizes
 
-    yield from ((key, server[key]) for key in ("name", "id", "status", "task", "reason", "cell", "host", "image"))
+    yield from ((key, server[key]) for key in ("name", "id", "status", "task", "reason", "failure"))
+    yield "restarts", str(server["restarts"] or "")
+    yield "last exit", None if server["last_exit_status"] is None else f"status {server['last_exit_status']}"
+    yield from ((key, server[key]) for key in ("cell", "host", "image"))
     yield from application_settings.lines(server["application"]) if server["application"] else ()
     yield "size", f"{sizes.described(server['flavor'])} ({server['flavor']['name']})"
     yield from resource_usage.lines(server["usage"])

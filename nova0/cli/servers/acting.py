@@ -15,7 +15,7 @@ from nova0.cli import terminal
 from nova0.cli.cloud.cloud import Cloud, NotFound
 from nova0.cli.failure import Failure, NoCloud
 from nova0.cli.output import Passing, Result
-from nova0.cli.servers import mount_warnings, servers
+from nova0.cli.servers import exits, mount_warnings, servers
 
 WITHIN_S = 300.0  # a guest that is asked to shut down has 60 s of these
 # Scripts compare the field `said` of --json output, so its wording is fixed. People see the text on the right instead.
@@ -69,10 +69,14 @@ def start(cloud: Cloud, names: Sequence[str], wait: bool = True) -> Iterator[Out
 
 
 def stop(cloud: Cloud, names: Sequence[str], wait: bool = True) -> Iterator[Outcome]:
-    """Have them shut down; after a minute their power is cut."""
+    """Have them shut down; after a minute their power is cut. This dismisses the failure of a stopped server."""
+    dismissed = set()
 
     def begin(server: Server) -> str:
         if _rests(server, "SHUTOFF"):
+            if exits.dismiss_failure(cloud, server["id"]) and wait:
+                dismissed.add(server["id"])
+                return ""
             return "is stopped already"
         if server["status"] == "PAUSED":  # it cannot hear
             servers.refuse_disk_pause(cloud, server)
@@ -81,7 +85,10 @@ def stop(cloud: Cloud, names: Sequence[str], wait: bool = True) -> Iterator[Outc
         _ask(cloud, server, "os-stop")
         return ""
 
-    return _each(cloud, names, begin, _until(cloud, "SHUTOFF", "is stopped") if wait else _is("stops"))
+    def ended(server: Server) -> str:
+        return _until(cloud, "SHUTOFF", "is stopped already" if server["id"] in dismissed else "is stopped")(server)
+
+    return _each(cloud, names, begin, ended if wait else _is("stops"))
 
 
 def restart(cloud: Cloud, names: Sequence[str], hard: bool = False, wait: bool = True) -> Iterator[Outcome]:

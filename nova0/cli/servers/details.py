@@ -11,6 +11,7 @@ from nova0.cli.cloud.cloud import Cloud, NotFound
 from nova0.cli.failure import Failure
 from nova0.cli.servers import (
     application_settings,
+    exits,
     host_dependencies,
     host_view,
     resource_usage,
@@ -51,6 +52,7 @@ def collect(cloud: Cloud, server_id: str, *, with_secrets: bool = False) -> dict
         **{key: server[key] for key in ("id", "name", "status", "created")},
         "task": server.get("OS-EXT-STS:task_state"),
         "reason": servers.reason(viewer, server) or None,
+        **exits.fields(exits.of_server(viewer, server_id)),
         "host": server.get("OS-EXT-SRV-ATTR:host"),
         "cell": cell,
         "image": _image_name(cloud, server["image"]["id"]) if server["image"] else None,

@@ -2,15 +2,15 @@ import { identity, may } from "../api.js";
 import { ago, gib, mib, percent } from "../format.js";
 import { t } from "../language.js";
 import { servers, useData } from "../live.js";
-import { serverStatusLabel } from "../statuses.js";
 import { menuColumn, Table, timeColumn } from "../table.js";
 import { html, useEffect, useState } from "../view.js";
 import { loaded, Screen } from "../widgets.js";
 import { Operations, useOperations } from "../workflows.js";
 import { cellOf, useCells } from "./cells.js";
 import { serverKind, useDrivers } from "./server/drivers.js";
+import { useExits } from "./server/exits.js";
 import { offeredFor, offeredForAll } from "./server/operations.js";
-import { addressesOf, hostOf, ServerLink, Status } from "./server/status.js";
+import { addressesOf, hostOf, labelOf, ServerLink, Status } from "./server/status.js";
 import { UPDATE, useUpdateCheck } from "./server/updates.js";
 import { spaceColumn, usageColumn, useUsage } from "./usage.js";
 
@@ -28,6 +28,7 @@ async function projectNames() {
 function List({ all, updateColumn }) {
   const projects = useData(["identity"], projectNames).data;
   const cells = useCells();
+  const exitsOf = useExits();
   const usage = useUsage("servers");
   useDrivers();
   const [ticked, setTicked] = useState(new Set());
@@ -52,7 +53,7 @@ function List({ all, updateColumn }) {
       cell: (one) => html`<input type="checkbox" aria-label=${t("Select {name}", one)} checked=${ticked.has(one.id)} onChange=${() => tick(one.id)} />`,
     },
     { title: t("Name"), class: "main", text: (one) => one.name, cell: (one) => html`<${ServerLink} server=${one} /><small class="narrow">${addressesOf(one)[0]}</small>` },
-    { title: t("Status"), text: (one) => serverStatusLabel(one.status), cell: (one) => html`<${Status} server=${one} />` },
+    { title: t("Status"), text: (one) => labelOf(one, exitsOf(one)), cell: (one) => html`<${Status} server=${one} exits=${exitsOf(one)} />` },
     updateColumn,
     { title: t("Kind"), class: "wide", cell: serverKind },
     { title: t("Addresses"), class: "wide", cell: (one) => addressesOf(one).join(", ") },

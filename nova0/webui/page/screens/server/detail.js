@@ -1,6 +1,7 @@
 // This screen shows one server, with its actions and tabs.
 import { compute, may, nova0, unlessGone } from "../../api.js";
 import { Console } from "../../consoles/console.js";
+import { attempt } from "../../dialog.js";
 import { quoted } from "../../format.js";
 import { t } from "../../language.js";
 import { useData } from "../../live.js";
@@ -10,12 +11,13 @@ import { Operations, useOperations } from "../../workflows.js";
 import { cellOf, useCells } from "../cells.js";
 import { actionLabel } from "./action_labels.js";
 import { CONTAINER, isOci, serverMode, supports, useDrivers } from "./drivers.js";
+import { useExits } from "./exits.js";
 import { History } from "./history.js";
 import { offeredFor } from "./operations.js";
 import { Ports } from "./ports.js";
 import { RestorePoints } from "./restore_points.js";
 import { Snapshots } from "./snapshots.js";
-import { Status } from "./status.js";
+import { isIdleIn, Status } from "./status.js";
 import { Summary } from "./summary.js";
 import { FailedUpdate, UPDATE } from "./updates.js";
 
@@ -99,6 +101,7 @@ export function Server({ id, words: [tab = "", ...words] }) {
   const isId = /^[0-9a-f-]{36}$/.test(id); // a link that somebody sent must not choose what is asked of the API
   const state = useData([{ kind: "servers", id }, "hosts"], async () => (isId ? compute.get(`/servers/${id}`).catch(unlessGone) : null));
   const troubles = useData([{ kind: "servers", id }, "hosts"], () => nova0.get("/troubles")).data?.troubles ?? [];
+  const exits = useExits()({ id });
   const cells = useCells();
   const running = useOperations("copy-server", "migrate-server", UPDATE);
   useDrivers();
@@ -113,9 +116,11 @@ export function Server({ id, words: [tab = "", ...words] }) {
     const { first, more } = offeredFor(server);
     const actions = html`${first.map(([label, run, tone]) => html`<button key=${label} class=${tone} onClick=${run}>${label}</button>`)}
       <${Menu} label=${t("More")} items=${more} />`;
-    return html`<${Screen} title=${server.name} beside=${html`<${Status} server=${server} />`} actions=${actions} same=${same}>
+    return html`<${Screen} title=${server.name} beside=${html`<${Status} server=${server} exits=${exits} />`} actions=${actions} same=${same}>
       ${server.fault ? html`<p class="problem">${server.fault.message}</p>` : html`<${LastFailure} id=${id} />`}
       ${troubles.filter((one) => one.server === id).map((one) => html`<p class="problem">${one.what}: ${one.remedy}</p>`)}
+      ${exits?.failure && isIdleIn(server, "SHUTOFF") && may("member") && html`<p>
+        <button onClick=${attempt(() => nova0.delete(`/servers/${id}/failure`))}>${t("Dismiss the failure")}</button></p>`}
       ${cell?.state === "down" && html`<p class="problem">${t("Cell {name} is unreachable, so the state of this server is unknown.", cell)}</p>`}
       ${cell && html`<p class="note">${t("Manage the interfaces and volumes of this server with an OpenStack client, in the region {name}.", cell)}</p>`}
       ${!cell && html`<${HostDependencies} id=${id} />`}
@@ -123,7 +128,7 @@ export function Server({ id, words: [tab = "", ...words] }) {
       ${isOci(server) && !cell && html`<${FailedUpdate} server=${server} />`}
       <${Operations} of=${running.filter((one) => one.subject === server.name)} />
       <${Tabs} label=${t("Server details")} tabs=${tabs.map(([word, [label]]) => [`#/servers/${id}/${word}`, label, word === current])} />
-      <${Tab} key=${current} kind=${current} server=${server} cell=${cell} words=${words} />
+      <${Tab} key=${current} kind=${current} server=${server} cell=${cell} exits=${exits} words=${words} />
     <//>`;
   });
 }

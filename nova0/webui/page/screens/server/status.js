@@ -15,17 +15,26 @@ export const isFloating = (address) => address["OS-EXT-IPS:type"] === "floating"
 export const addressesOf = (server) => Object.values(server.addresses ?? {}).flat().sort((a, b) => isFloating(b) - isFloating(a)).map((one) => one.addr);
 export const ServerLink = ({ server, tab = "" }) => html`<a href="#/servers/${server.id}/${tab}">${server.name}</a>`;
 
-export function toneOf(server) {
-  if (["ERROR", "UNKNOWN"].includes(server.status) || hostIsDown(server)) return "bad";
+const hasFailed = (server, exits) => Boolean(exits?.failure) && !exits.is_recovering && isIdleIn(server, "ACTIVE SHUTOFF");
+
+export function labelOf(server, exits) {
+  if (!hasFailed(server, exits)) return serverStatusLabel(server.status);
+  return exits.is_restarting ? t("Restarting") : t("Failed");
+}
+
+export function toneOf(server, exits) {
+  if (["ERROR", "UNKNOWN"].includes(server.status) || hostIsDown(server) || hasFailed(server, exits)) return "bad";
   if (taskOf(server) || ["BUILD", "VERIFY_RESIZE", "RESCUE"].includes(server.status)) return "busy";
   return server.status === "ACTIVE" ? "good" : "idle";
 }
 
-export function Status({ server }) {
+export function Status({ server, exits }) {
   const task = taskOf(server);
   const progress = server.progress > 0 && server.progress < 100 ? { value: server.progress } : {};
   return html`<span class="status">
-    <span class="badge ${toneOf(server)}" title=${server.status}>${serverStatusLabel(server.status)}</span>
+    <span class="badge ${toneOf(server, exits)}" title=${server.status}>${labelOf(server, exits)}</span>
+    ${exits?.restarts > 0 && html`<small>${t("restarts: {restarts}", exits)}</small>`}
+    ${exits?.last_status > 0 && hasFailed(server, exits) && html`<small class="wide">${t("exit status {last_status}", exits)}</small>`}
     ${task && html`<progress key=${"value" in progress} max="100" aria-label=${taskLabel(task)} ...${progress} /><small class="wide">${taskLabel(task)}</small>`}
     ${hostIsDown(server) && html`<small>${t("host is down")}</small>`}
   </span>`;

@@ -48,7 +48,7 @@ function CdDrive({ server }) {
   <//>`;
 }
 
-function Details({ server, source, cell }) {
+function Details({ server, source, cell, exits }) {
   const { flavor } = server;
   const facts = [
     [t("Kind"), serverKind(server)],
@@ -58,6 +58,8 @@ function Details({ server, source, cell }) {
     [t("Cell"), cell?.name],
     [t("Host"), hostOf(server)],
     [t("Created"), time(server.created)],
+    [t("Restarts"), exits?.restarts || null],
+    [t("Last exit status"), exits?.last_status],
     [t("Expires"), time(server.metadata?.[EXPIRES_AT])],
     [t("Start order"), server.metadata?.[START_ORDER]],
     [t("Start delay (seconds)"), server.metadata?.[START_DELAY]],
@@ -124,11 +126,11 @@ function ImagesAndBackups({ server }) {
     <//>`;
 }
 
-export function Summary({ server, cell }) {
+export function Summary({ server, cell, exits }) {
   const imageId = server.image?.id;
   const source = useData([], async () => (imageId ? image.get(`/images/${imageId}`).catch(unlessGone) : null), [imageId]).data;
   const properties = Object.entries(server.metadata ?? {}).filter(([key]) => !key.startsWith(MOUNT) && ![START_ORDER, START_DELAY].includes(key));
-  return html`<div class="cards pairs"><${Connect} server=${server} image=${source} /><${Details} server=${server} source=${source} cell=${cell} /></div>
+  return html`<div class="cards pairs"><${Connect} server=${server} image=${source} /><${Details} server=${server} source=${source} cell=${cell} exits=${exits} /></div>
     ${isOci(server) && html`<${Application} server=${server} cell=${cell} />`}
     <${Graphs} hasLive path="/servers/${server.id}" memory=${server.flavor.ram} status=${server.status}
       absence=${t("Only running QEMU virtual machines and containers are sampled.")} />

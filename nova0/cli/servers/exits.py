@@ -1,0 +1,48 @@
+"""Reads the restarts, the last exit status and the failure of servers."""
+
+from __future__ import annotations
+
+import time
+from contextlib import suppress
+from typing import Any
+
+from nova0.cli.cloud.cloud import Cloud
+from nova0.cli.failure import Failure
+
+EXIT_WAIT_S, POLL_INTERVAL_S = 10.0, 0.05
+
+
+def listed(cloud: Cloud) -> dict[str, dict[str, Any]]:
+    """Return the exits of the servers that have any, by ID."""
+    with suppress(Failure):  # The controller has an earlier release.
+        return {one["server_id"]: one for one in cloud.get("nova0", "/server-exits")["server_exits"]}
+    return {}
+
+
+def of_server(cloud: Cloud, server_id: str, *, waits: bool = False) -> dict[str, Any]:
+    """Return a server's exits, or nothing. With `waits`, wait for the status of a program that is just exiting."""
+    deadline = time.monotonic() + EXIT_WAIT_S * waits
+    with suppress(Failure):  # The server's cell is unreachable, or the controller has an earlier release.
+        path = f"/servers/{server_id}/exits"
+        while (found := cloud.get("nova0", path)["exits"])["is_exiting"] and time.monotonic() < deadline:
+            time.sleep(POLL_INTERVAL_S)
+        return dict(found)
+    return {}
+
+
+def fields(exits: dict[str, Any]) -> dict[str, Any]:
+    """Return the keys that `nova0 ps --json` and `nova0 show --json` have for a server's exits."""
+    return {
+        "restarts": exits.get("restarts", 0),
+        "last_exit_status": exits.get("last_status"),
+        "failure": None if exits.get("is_recovering") else exits.get("failure") or None,
+    }
+
+
+def dismiss_failure(cloud: Cloud, server_id: str) -> bool:
+    """Begin to end the health issue of a stopped server, and return whether it has one that the caller can end."""
+    if of_server(cloud, server_id).get("failure"):
+        with suppress(Failure):  # The server is locked, or the caller is only a reader.
+            cloud.delete("nova0", f"/servers/{server_id}/failure")
+            return True
+    return False
