@@ -133,7 +133,7 @@ class ReplicaAgent(_DataFiles, BackupFiles, ReplicaAPI):
             if store_id != record.accepts or mark < record.min_mark:
                 raise NotAllowed(
                     f"the copy on {self._node.host} is newer than the controller's database, or of another one: "
-                    "promote the standby, or replace its copy with `nova0 standby add`"
+                    "promote the standby, or replace its copy with `nova0 standby add HOST`"
                 )
             if not offload(self._files.finish, record, size, digest):
                 raise BadArguments("the assembled copy does not match its digest")
@@ -163,7 +163,9 @@ class ReplicaAgent(_DataFiles, BackupFiles, ReplicaAPI):
 
     def _record(self, controller: str) -> Record:
         if (record := self._files.read()) is None or record.controller != controller:
-            raise NotAllowed(f"{self._node.host} is not the standby of {controller}: run `nova0 standby add` again")
+            raise NotAllowed(
+                f"{self._node.host} is not the standby of {controller}: run `nova0 standby add HOST` again"
+            )
         return record
 
 

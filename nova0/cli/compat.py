@@ -56,7 +56,7 @@ def token_argument(token: str, token_file: str | None) -> str:
 
 def warn_tunnel() -> None:
     """Warn about `ssh --tunnel`, which selects the only route that exists."""
-    warn_user("--tunnel is deprecated; `nova0 ssh` always connects through the server's host")
+    warn_user("--tunnel is deprecated; `nova0 ssh SERVER` always connects through the server's host")
 
 
 def warn_duplicate_name(name: str) -> None:

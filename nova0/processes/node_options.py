@@ -17,7 +17,7 @@ config.declare(
         cfg.StrOpt(
             "osapi_listen",
             default="127.0.0.1",
-            help="Address that the API listens on. For remote access, use `nova0 up --public`.",
+            help="Address that the API listens on. For remote access, use `nova0 up --public ADDRESS`.",
         ),
         cfg.PortOpt("osapi_listen_port", default=8774, help="Port of the API."),
         cfg.StrOpt("public_url", help="Public URL of the API, if different from http(s)://LISTEN:PORT."),

@@ -103,7 +103,7 @@ def of_disk(manifest: Manifest, server: ServerBackup, device: str, name: str) ->
     if server.disk_format == ROOT_TAR:
         raise Failure(
             f"server {instance.name} is a container, whose root is a tar archive and cannot become a volume: "
-            "`nova0 export --from` writes that archive"
+            "`nova0 export SERVER --from PATH` writes that archive"
         )
     blob = server.disks[device]
     saved = SavedVolume(

@@ -73,7 +73,7 @@ def prune(repository: Repository, keep: int) -> tuple[list[str], int]:
         names = repository.names()
         for name in names[:keep]:
             if not _is_intact(repository, repository.manifest(name)):
-                raise Damaged(f"backup {name} lacks blocks, so nothing was pruned: see `nova0 backup --verify`")
+                raise Damaged(f"backup {name} lacks blocks, so nothing was pruned: see `nova0 backup --verify PATH`")
         return _delete_others(repository, names, names[:keep])
 
 

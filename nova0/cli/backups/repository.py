@@ -93,7 +93,7 @@ class Repository:
         self.path = storage.path if isinstance(storage, Directory) else str(storage)
         self.key, self.written_bytes = key, 0
         if (marker := read_marker(storage)) is None:
-            raise Failure(f"{self.path} is not a directory that `nova0 backup --all` has written")
+            raise Failure(f"{self.path} is not a directory that `nova0 backup --all PATH` has written")
         self.marker, self._format = marker, self._format_of(marker)
         remote_lock = lock_dir and lock_dir / f"backup-{marker.id}.lock"
         self._lock_file = self.path / "lock" if isinstance(self.path, Path) else remote_lock
@@ -122,7 +122,9 @@ class Repository:
     def require_cluster(self, cluster: str) -> None:
         """Raise Failure if the backups are those of another cloud."""
         if cluster != self.marker.cluster:
-            raise Failure(f"{self.path} has the backups of another cloud. `nova0 export --from` reads disks from it")
+            raise Failure(
+                f"{self.path} has the backups of another cloud. `nova0 export SERVER --from PATH` reads disks from it"
+            )
 
     @contextmanager
     def locked(self) -> Iterator[None]:
@@ -146,7 +148,7 @@ class Repository:
         """Return the named backup and all older ones, newest first. None stands for the newest."""
         names = self.names()
         if not names or (name is not None and name not in names):
-            raise Failure(f"{self.path} has no backup{f' {name}' if name else ''}: see `nova0 backup --list`")
+            raise Failure(f"{self.path} has no backup{f' {name}' if name else ''}: see `nova0 backup --list PATH`")
         return names[names.index(name) :] if name else names
 
     def manifest_file(self, name: str) -> str:

@@ -63,7 +63,7 @@ def locate(
             if item := find(manifest.items(), kind, wanted):
                 return candidate, manifest, item
     where = f"backup {backup}" if backup else repository.path
-    raise Failure(f"{where} has no {kind} {name}: `nova0 backup --list --json` shows the contents")
+    raise Failure(f"{where} has no {kind} {name}: `nova0 backup --list --json PATH` shows the contents")
 
 
 def name_conflict(item: Item, name: str, current: Sequence[Item]) -> str:
@@ -129,7 +129,7 @@ class DiskRestore:
             remedy = "Add --replace to return it to the backup, or use" if kind == "server" else "Use"
             raise Failure(
                 f"{title(item)} exists, and a plain restore never overwrites it. {remedy} "
-                f"`nova0 export --from {self._repository.path}` to get its old disk"
+                f"`nova0 export SERVER --from {self._repository.path}` to get its old disk"
             )
         for one in lost:
             self._restore(backup, manifest, one)

@@ -16,7 +16,7 @@ from nova0.host.network.requirements import ENVIRONMENT
 from nova0.objects.errors import NetworkError
 from nova0.system import programs
 
-REMEDY = "nova0 doctor --fix (see docs/how-to/firewalls.md)"
+REMEDY = "run `nova0 doctor --fix` (see docs/how-to/firewalls.md)"
 
 
 @dataclass

@@ -42,7 +42,7 @@ def check(look: Look) -> list[Finding]:
     findings = pull_sandbox(look)
     for name in sorted({*enabled.names(), enabled.default(), *",".join(elsewhere).split(",")} - {storage.FILE, ""}):
         count = sum(name in stores.split(",") for stores in elsewhere)
-        unsaved = f"images that `nova0 backup` skips because they are not also in the file store: {count}"
+        unsaved = f"images that `nova0 backup PATH` skips because they are not also in the file store: {count}"
         try:
             enabled.get(look.state_path, name).check()
             findings.append(Finding(f"image store {name}", OK, unsaved))

@@ -121,7 +121,8 @@ def _silent(members: list[dict[str, Any]], look: Look) -> list[Finding]:
     last_seen = f", last seen {age(last['beat_age_s'])} ago" if last["beat_age_s"] else ""
     remedy = _recovery_advice(last["host"], [member["host"] for member in controllers], look)
     message = (
-        f"{last['host']} is unreachable{last_seen}; guests keep running, and `nova0 start` and `stop` still work here"
+        f"{last['host']} is unreachable{last_seen}; guests keep running, and `nova0 start SERVER` and "
+        "`nova0 stop SERVER` still work here"
     )
     return [Finding("controller", WARNING, message, remedy)]
 

@@ -11,5 +11,5 @@ def check(look: Look) -> list[Finding]:
         return []
     return [
         *look.programs(dict(requirements.PROGRAMS), "guests' networks"),
-        *look.programs({"ssh": "openssh-client"}, "`nova0 ssh`", WARNING),
+        *look.programs({"ssh": "openssh-client"}, "`nova0 ssh SERVER`", WARNING),
     ]

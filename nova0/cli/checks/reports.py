@@ -88,7 +88,7 @@ def unlike(states: list[HostState]) -> list[Finding]:
                     "hosts",
                     WARNING,
                     what,
-                    "live migration to or from other hosts is not possible: use `nova0 migrate --cold`",
+                    "live migration to or from other hosts is not possible: use `nova0 migrate SERVER --cold`",
                 )
             )
         newest = max(hosts, key=lambda host: host.hypervisor_version)

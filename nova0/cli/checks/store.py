@@ -57,7 +57,10 @@ def _store(look: Look) -> Finding:
         return Finding("store", OK, "no database yet; the next start creates it")
     if found.copy_of:
         return Finding(
-            "store", BLOCKS, f"{path} is an incomplete copy", "run the same `nova0 store copy` command again"
+            "store",
+            BLOCKS,
+            f"{path} is an incomplete copy",
+            "run the same `nova0 store copy SOURCE TARGET` command again",
         )
     where = f"{location.stat().st_size >> 20} MB" if isinstance(location, Path) else f"in {path}"
     about = f"{found.store_id[:8] or 'no id yet'}, commit {found.mark}, {where}"

@@ -106,7 +106,7 @@ class Login(Cloud):
                 raise Failure(f"{self._url} is not trusted ({cause.verify_message}): use --ca-file") from None
             raise
         if not found:
-            raise Failure(f"{self._url} has no identity provider: ask an administrator to run `nova0 sso add`")
+            raise Failure(f"{self._url} has no identity provider: ask an administrator to run `nova0 sso add NAME`")
         return [one | {"name": one["id"]} for one in found]
 
     def _device_flow(self, path: str) -> Answer:

@@ -42,7 +42,7 @@ def enable_failover(state_path: Path) -> bool:
     if facts is None or facts.get("failover"):
         return False
     if not first_start.uses_postgresql():
-        raise Failure(f"{_NEEDS_POSTGRESQL}, or use a warm standby (`nova0 standby add`)")
+        raise Failure(f"{_NEEDS_POSTGRESQL}, or use a warm standby (`nova0 standby add HOST`)")
     atomic_file.create(state_path / paths.FAILOVER_MARKER, "")
     if processes.holder(state_path, "up") is None:
         raise Failure("restart the controller to enable failover, then repeat this command")

@@ -84,7 +84,8 @@ def _refuse_to_lose_volumes(args: argparse.Namespace, state_path: Path) -> None:
     if not args.delete_volumes and (volumes := take_down.volumes_here(state_path)):
         raise Failure(
             f"this machine has the only copy of {volumes}; nothing was removed. Move the data first (`nova0 volume "
-            "migrate`), or save and delete it (`nova0 export --volume`, `nova0 volume rm`), or add --delete-volumes"
+            "migrate VOLUME`), or save and delete it (`nova0 export --volume VOLUME`, `nova0 volume rm VOLUME`), "
+            "or add --delete-volumes"
         )
 
 

@@ -37,7 +37,9 @@ def promote(args: argparse.Namespace) -> None:
     state_path = Path(conf.state_path)
     role, files = roles.load(state_path), store_copy.Files(state_path)
     if role is None or "controller" in role.runs:
-        raise Failure("this machine is not a standby: run the command on the machine that `nova0 standby add` named")
+        raise Failure(
+            "this machine is not a standby: run the command on the machine that `nova0 standby add HOST` named"
+        )
     if conf.store:
         raise Failure("the standby's copy is an SQLite database: unset the option `store` on this machine")
     with mesh_door.local_node(args, ("host",)) as node:

@@ -44,7 +44,9 @@ def run(args: argparse.Namespace) -> Result:
             for site in (cell, *cell["sites"])
         ]
         columns = ["CELL", "LINK", "STATUS", "SERVERS", "HOSTS", "FREE MEMORY", "ADDRESS"]
-        show_table(columns, rows, empty="no cells: add one with `nova0 cell add`", least=["ADDRESS", "FREE MEMORY"])
+        show_table(
+            columns, rows, empty="no cells: add one with `nova0 cell add NAME`", least=["ADDRESS", "FREE MEMORY"]
+        )
         for cell in found["cells"]:
             if cell.get("error"):
                 say(f"{cell['name']}: unreachable for {age(host_view.age_s(cell['since']))}: {cell['error']}")

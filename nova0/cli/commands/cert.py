@@ -25,5 +25,5 @@ def run(args: argparse.Namespace) -> Result:
         [one["serial"], one["user_id"], one["expires_at"][:10], "revoked" if one["revoked_at"] else "valid"]
         for one in found
     ]
-    empty = "no certificates: add one with `nova0 cert issue`"
+    empty = "no certificates: add one with `nova0 cert issue FILE`"
     return Result(found, Rows(["SERIAL", "USER", "EXPIRES", "STATE"], rows, empty=empty))

@@ -29,7 +29,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     source = parser.add_mutually_exclusive_group()
     source.add_argument("--local", action="store_true", help="use this host's records instead of the database")
     source.add_argument(
-        "--from", dest="directory", metavar="DIR", help="read from a directory written by `nova0 backup --all`"
+        "--from", dest="directory", metavar="DIR", help="read from a directory written by `nova0 backup --all PATH`"
     )
     parser.add_argument("--backup", metavar="NAME", help="with --from: the backup to read (default: the newest)")
     options.add_key_file(parser)

@@ -34,5 +34,5 @@ def run(args: argparse.Namespace) -> Result:
         ]
         for one in found
     ]
-    empty = "no flavors: add one with `nova0 flavor add`"
+    empty = "no flavors: add one with `nova0 flavor add NAME --cpus N --memory SIZE --disk SIZE`"
     return Result(found, Rows(["NAME", "CPUS", "MEMORY", "DISK", "ACCESS"], rows, empty=empty))

@@ -32,7 +32,7 @@ def run(args: argparse.Namespace) -> Result:
     path, is_revoked = clouds.path_of(caller(), state_path), False
     entry = clouds.entries_of(path).get(name)
     if not (isinstance(entry, dict) and LOGIN_KEY in entry and (id := entry["auth"].get("application_credential_id"))):
-        raise Failure(f"{path} has no entry {name} from `nova0 login`: select another with --name")
+        raise Failure(f"{path} has no entry {name} from `nova0 login URL`: select another with --name")
     try:
         (cloud := Cloud(entry, name)).sign_in()
         cloud.delete("identity", f"/users/{cloud.user_id}/application_credentials/{id}")

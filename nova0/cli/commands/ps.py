@@ -146,7 +146,7 @@ def _print_servers(rows: list[dict[str, Any]], *, has_cells: bool, has_updates: 
         if row["update_error"]:
             say(f"{row['name']}: {row['update_error']}")
         if row["expires_at"]:
-            say(f"{row['name']}: expires at {row['expires_at']}; `nova0 expire` changes that")
+            say(f"{row['name']}: expires at {row['expires_at']}; `nova0 expire SERVER WHEN` changes that")
     for name in sorted({row["cell"] for row in rows if row["cell_state"] == "down"}):
         say(f"cell {name} is unreachable, so the state of its servers is unknown: see `nova0 cell list`")
     for host, lines in {row["host"]: row["host_troubles"] for row in rows}.items():

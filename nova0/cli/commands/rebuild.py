@@ -45,7 +45,7 @@ def run(args: argparse.Namespace) -> Result:
         paths = ", ".join(application["unmounted_volumes"])
         warn_user(terminal.cell(f"a rebuild erases the data in {paths}, where {server['name']} has no volume or share"))
     if (args.image or "").startswith("docker://") and image["id"] == (server["image"] or {}).get("id"):
-        warn_user(terminal.cell(f"{server['name']} already has this image: `nova0 update` pulls a newer one"))
+        warn_user(terminal.cell(f"{server['name']} already has this image: `nova0 update SERVER` pulls a newer one"))
     asking.confirm(f"All data on the disk of {server['name']} will be lost. Rebuild it?", args.yes)
     following.run(cloud, args, server, "rebuild", {"imageRef": image["id"]})
     return following.result(cloud, args, server, "is rebuilt")

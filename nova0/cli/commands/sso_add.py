@@ -69,7 +69,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
         "--device-auth-method",
         choices=(*_AUTH_METHODS, "none"),
         metavar="METHOD",
-        help="like --auth-method, but for `nova0 login`; none omits the secret (default: auto)",
+        help="like --auth-method, but for `nova0 login URL`; none omits the secret (default: auto)",
     )
     parser.add_argument("--verify-client", choices=("yes", "no"), help="test the client ID and secret (default: yes)")
 
@@ -109,7 +109,7 @@ def run(args: argparse.Namespace) -> Result:
         for uri in saved["redirect_uris"]:
             print(f"register this redirect address: {uri}")
         if not old:
-            print("give its users access with `nova0 sso-rule add`")
+            print("give its users access with `nova0 sso-rule add GROUP`")
             print(
                 f"some providers keep confirming removed users: run `nova0 sso set {args.name} --max-session-age 30d`"
             )

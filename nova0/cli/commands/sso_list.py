@@ -25,6 +25,6 @@ def run(args: argparse.Namespace) -> Result:
         [one["id"], one["kind"], one["domain"], one["active_users"], providers.status(one), one["error"]]
         for one in found
     ]
-    empty = "no identity providers: add one with `nova0 sso add` or `nova0 ldap add`"
+    empty = "no identity providers: add one with `nova0 sso add NAME` or `nova0 ldap add NAME`"
     columns = ["NAME", "TYPE", "DOMAIN", "ACTIVE USERS", "STATUS", "ERROR"]
     return Result(found, Rows(columns, rows, empty, below="ERROR"))

@@ -36,6 +36,6 @@ def status_of(args: argparse.Namespace, *, may_lag: bool) -> Result:
     is_behind = standby and standby.age_s is not None and not may_lag and status.problems()
     return Result(
         {"standby": msgspec.to_builtins(standby)},
-        redundancy.describe(standby) if standby else "no standby is known here: `nova0 standby add` sets one up",
+        redundancy.describe(standby) if standby else "no standby is known here: `nova0 standby add HOST` sets one up",
         code=1 if standby and (standby.error or is_behind) else 0,
     )

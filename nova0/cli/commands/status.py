@@ -69,7 +69,7 @@ def _schema(store: Connection) -> Finding:
         return Finding("schema", OK, "up to date")
     count = "1 migration is" if len(steps) == 1 else f"{len(steps)} migrations are"
     return Finding(
-        "schema", WARNING, f"{count} pending and cannot be undone: {', '.join(steps)}", "run `nova0 backup` first"
+        "schema", WARNING, f"{count} pending and cannot be undone: {', '.join(steps)}", "run `nova0 backup PATH` first"
     )
 
 

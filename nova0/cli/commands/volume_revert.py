@@ -30,7 +30,7 @@ def run(args: argparse.Namespace) -> Result:
     id = volume["id"]
     newest = cloud.get(volumes.SERVICE, "/snapshots", volume_id=id, limit=1)["snapshots"]
     if not newest:
-        raise Failure(f"{args.volume} has no snapshot: `nova0 volume snapshot` takes one")
+        raise Failure(f"{args.volume} has no snapshot: `nova0 volume snapshot VOLUME` takes one")
     name, body = volumes.name_of(newest[0]), {"revert": {"snapshot_id": newest[0]["id"]}}
     if volume["size"] != newest[0]["size"]:
         body["revert"]["nova0:keep_size"] = True

@@ -63,7 +63,9 @@ class SourceServer:
         self._job, self._source, self._id, self._properties = job, source, server_id, properties
         self._version = min(source.max_compute_version(), MAX_COMPUTE)
         if self._version < MIN_COMPUTE:
-            raise Failure(f"{source.name} lacks Compute API 2.47: use `nova0 image add --from-cloud` with a snapshot")
+            raise Failure(
+                f"{source.name} lacks Compute API 2.47: use `nova0 image add NAME --from-cloud CLOUD` with a snapshot"
+            )
         self._fingerprint = self._current_fingerprint()
         self._server = self._get(f"/servers/{server_id}")["server"]
         attached = self._read_attachments()

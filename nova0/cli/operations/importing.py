@@ -68,7 +68,7 @@ def find(source: str, uri: str, *, must_boot: bool = True, stack: ExitStack | No
         return _file(stack or ExitStack(), Path(source).absolute(), must_boot=must_boot, quiet=quiet)
     domain = ET.fromstring(_definition(source, uri))  # noqa: S314  libvirt's own answer
     if domain.find(f"metadata/{{{NAMESPACE}}}guest") is not None:
-        raise Failure(f"{source} is already a nova0 server: use `nova0 snapshot` to create an image of it")
+        raise Failure(f"{source} is already a nova0 server: use `nova0 snapshot SERVER` to create an image of it")
     if domain.findtext("os/kernel"):
         raise Failure(f"{source} boots a kernel outside its disk, but an imported server boots from its disk")
     disks = domain.findall("devices/disk[@device='disk']")

@@ -81,7 +81,7 @@ def stop(cloud: Cloud, names: Sequence[str], wait: bool = True) -> Iterator[Outc
         if server["status"] == "PAUSED":  # it cannot hear
             servers.refuse_disk_pause(cloud, server)
             again = f"nova0 start {servers.typed(server['name'])}"
-            raise Failure(f"the server is paused: run `{again}` first, or `nova0 restart --hard`")
+            raise Failure(f"the server is paused: run `{again}` first, or `nova0 restart --hard SERVER`")
         _ask(cloud, server, "os-stop")
         return ""
 

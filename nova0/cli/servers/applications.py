@@ -22,7 +22,7 @@ from nova0.oci_registry import Pull, PullFailed, Reference
 _UPDATE_STATES = {
     True: ("current", ""),
     False: ("available", ""),
-    None: ("unknown", "an earlier release pulled the image and recorded no digest; `nova0 update` records one"),
+    None: ("unknown", "an earlier release pulled the image and recorded no digest; `nova0 update SERVER` records one"),
 }
 
 

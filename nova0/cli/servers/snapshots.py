@@ -25,7 +25,7 @@ def find(cloud: Cloud, server: dict[str, Any], name: str) -> dict[str, Any]:
     known = ", ".join(one["name"] for one in existing) or "none"
     raise Failure(
         f"{server['name']} has no snapshot {name} (its snapshots: {known}). For an image that "
-        "`nova0 snapshot SERVER` has made, use `nova0 rebuild`"
+        "`nova0 snapshot SERVER` has made, use `nova0 rebuild SERVER`"
     )
 
 

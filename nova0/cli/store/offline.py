@@ -45,7 +45,7 @@ def store(args: argparse.Namespace, *, stopped: bool = False, migrate: bool = Fa
                 raise Failure(f"{error}; a running controller would not see this change") from None
         with access.connected(location) as connection, connection.snapshot():
             if runner.pending(connection) and not migrate:
-                raise Failure("the database has an older schema: run `nova0 backup`, then `nova0 manage db sync`")
+                raise Failure("the database has an older schema: run `nova0 backup PATH`, then `nova0 manage db sync`")
         yield held.enter_context(closing(factory.open_store(location)))
 
 

@@ -60,7 +60,7 @@ def restore(
     elif file.is_file():
         unpack = partial(archive.unpack, file)
     else:
-        raise Failure(f"there is no file {file}: specify a file created by `nova0 backup`")
+        raise Failure(f"there is no file {file}: specify a file created by `nova0 backup PATH`")
     role.make_state(state_path)
     if state_path.stat().st_uid != os.geteuid():
         raise Failure(

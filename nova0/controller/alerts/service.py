@@ -47,7 +47,9 @@ def add(
     def transaction() -> DestinationRow:
         taken = {row.name for row in listed()}
         if len(taken) >= MAX_DESTINATIONS:
-            raise Conflict(f"A cloud can have {MAX_DESTINATIONS} alert destinations. Remove one with `nova0 alert rm`.")
+            raise Conflict(
+                f"A cloud can have {MAX_DESTINATIONS} alert destinations. Remove one with `nova0 alert rm NAME`."
+            )
         if name in taken:
             raise Conflict(f"name: an alert destination named {name} already exists.")
         defaults = itertools.chain([stem], (f"{stem}-{number}" for number in itertools.count(2)))

@@ -37,7 +37,7 @@ def check(id: str | None, destination: str, access_key: str = "", repository_id:
     others = [one for one in listed() if one.id != id]
     for one in others:
         if destination == one.destination or repository_id == one.repository_id:
-            raise RecoveryRefused(f"plan {one.id[:8]} already uses {one.destination}: see `nova0 backup-plan set`")
+            raise RecoveryRefused(f"plan {one.id[:8]} already uses {one.destination}: see `nova0 backup-plan set PLAN`")
     if len(others) >= MAX_PLANS:
         raise RecoveryRefused(f"a cloud can have {MAX_PLANS} plans that back up all of it: remove one")
     if access_key and CredentialRow.one("id", ec2_id(access_key)):

@@ -99,7 +99,7 @@ class Runner:
     def _run_worker(self, job: JobRow) -> str:
         """Return an error if the job ends without a report."""
         if (order := self._store.read(lambda: self._order(job))) is None:
-            return "the plan's secrets cannot be decrypted: set its destination again with `nova0 backup-plan set`"
+            return "the plan's secrets cannot be decrypted: set its destination again with `nova0 backup-plan set PLAN`"
         process = subprocess.Popen(WORKER, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
         assert process.stdin and process.stdout
         self.worker_pids.add(process.pid)

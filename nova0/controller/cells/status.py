@@ -17,7 +17,7 @@ def backup_notes(store: Connection) -> list[str]:
     """Name each cell, because a backup has none of its data. The store may have an older schema."""
     return [
         f"not in the backup: cell {name}, with {count} server{'s' * (count != 1)} and its volumes and networks; "
-        "run `nova0 backup --all` at that site"
+        "run `nova0 backup --all PATH` at that site"
         for name, count in (store.rows(_SERVERS_BY_CELL) if "cell" in store.table_names() else ())
     ]
 

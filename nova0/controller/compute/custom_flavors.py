@@ -23,7 +23,7 @@ declare(
     [
         cfg.BoolOpt(
             "custom_flavors",
-            help="Let project members choose any size within their quota, as with `nova0 launch --cpus`. Such flavors "
+            help="Let project members choose any size within their quota, as in `nova0 launch --cpus N`. Such flavors "
             "have no extra specs. By default, this is enabled on a new cloud and disabled on an upgraded one.",
         )
     ]

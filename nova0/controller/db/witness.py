@@ -98,12 +98,14 @@ def check(state_dir: Path, cluster: str, location: factory.Location | None = Non
             moving = (
                 ""
                 if isinstance(location, Path)
-                else "migrate it with `nova0 store copy` (docs/how-to/postgresql.md), or "
+                else "migrate it with `nova0 store copy SOURCE TARGET` (docs/how-to/postgresql.md), or "
             )
             raise StoreRefused(f"{path} {state}, but this cloud had a database{which}: {moving}{RESTORE}; {START_OVER}")
         return ""
     if found.copy_of:
-        raise StoreRefused(f"{path} is an unfinished copy: repeat the same `nova0 store copy` command to resume it")
+        raise StoreRefused(
+            f"{path} is an unfinished copy: repeat the same `nova0 store copy SOURCE TARGET` command to resume it"
+        )
     if wanted.this_wanted:
         return f"using database {found.store_id[:8]} as requested: verify it, then run `nova0 store accept`"
     take = "to use this database anyway, run `nova0 up --this-store`, then `nova0 store accept`"

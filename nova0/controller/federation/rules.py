@@ -161,7 +161,9 @@ def _provider(id: str) -> ProviderRow:
     """Return the named provider, or the only one."""
     rows = [providers.find(id)] if id else ProviderRow.where("TRUE ORDER BY id")
     if not rows:
-        raise BadRequest("The cloud has no identity provider. Add one with `nova0 sso add` or `nova0 ldap add`.")
+        raise BadRequest(
+            "The cloud has no identity provider. Add one with `nova0 sso add NAME` or `nova0 ldap add NAME`."
+        )
     if len(rows) > 1:
         raise BadRequest(f"Specify the provider: {', '.join(row.id for row in rows)}.")
     return rows[0]

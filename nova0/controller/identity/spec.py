@@ -10,8 +10,8 @@ _UNSUPPORTED = {
     "OS-OAUTH1": "OAuth",
     "OS-OAUTH2": "OAuth",
     "auth/OS-FEDERATION": "SAML or the WebSSO redirect of Horizon",
-    "domains/*/config": "domain-specific configuration; connect a directory with `nova0 ldap add`",
-    "domains/config": "domain-specific configuration; connect a directory with `nova0 ldap add`",
+    "domains/*/config": "domain-specific configuration; connect a directory with `nova0 ldap add NAME`",
+    "domains/config": "domain-specific configuration; connect a directory with `nova0 ldap add NAME`",
     "policies": "the policies API",
 }
 

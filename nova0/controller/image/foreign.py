@@ -94,7 +94,7 @@ def _check(record: _Record, properties: dict[str, Any]) -> None:
     if not record.size:
         raise NotCopyable(
             "the source image has no data. If it stands for volume snapshots, copy its server with "
-            "`nova0 import --from-cloud`"
+            "`nova0 import SERVER --from-cloud CLOUD`"
         )
     if record.disk_format not in DISK_FORMATS or record.container_format not in CONTAINER_FORMATS:
         raise NotCopyable(

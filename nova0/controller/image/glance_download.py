@@ -53,7 +53,7 @@ def url_of(caller: Caller, location: Location | None) -> str:
                 return f"{endpoint['url'].rstrip('/').removesuffix('/v2')}/v2/images/{location.image_id}"
     raise errors.BadRequest(
         f"method.glance_region: the catalog has no {location.interface} image endpoint in region {location.region}. "
-        "For a cloud with its own users, use `nova0 image add --from-cloud`."
+        "For a cloud with its own users, use `nova0 image add NAME --from-cloud CLOUD`."
     )
 
 

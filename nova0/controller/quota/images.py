@@ -25,7 +25,7 @@ COUNT, SIZE = "image_count_total", "image_size_total"
 NUMBER, BYTES = "image_property_quota", "image_property_bytes"
 RESOURCES = (COUNT, SIZE, NUMBER, BYTES)
 LOOK_BYTES = 4 * MIB  # of unknown length, between two looks at what is left
-REMEDY = "Delete images, or ask an administrator to raise the quota (`nova0 image quota`)."
+REMEDY = "Delete images, or ask an administrator to raise the quota (`nova0 image quota PROJECT`)."
 
 
 class OverLimit(ApiError):

@@ -77,7 +77,9 @@ def begin_server(
         else:
             notes = port_rows.rewrite(saved)
         notes += volume_rows.rewrite_attachments(saved)
-        notes += [f"share {one.name} {why}: see `nova0 share attach`" for one, why in obstacles.items() if why]
+        notes += [
+            f"share {one.name} {why}: see `nova0 share attach NAME SERVER`" for one, why in obstacles.items() if why
+        ]
         if snapshots := saved.snapshots if was_deleted else server_snapshots.mark_lost(uuid):
             notes.append(f"its snapshots ({', '.join(snapshots)}) are not part of a backup")
         networks.bind(uuid, None)

@@ -46,7 +46,8 @@ def adopt(uuid: str, host: str, copies: dict[str, ServerCopy], details: adoption
     other = InstanceRow.one("id", saved.instance.number)
     if other is not None and other.uuid != uuid:  # The number is part of the guest's name in the hypervisor.
         raise Conflict(
-            f"Server {other.name} now has this server's internal ID. Use `nova0 export --local` on {host} to save it."
+            f"Server {other.name} now has this server's internal ID. "
+            f"Use `nova0 export --local SERVER` on {host} to save it."
         )
     port_rows.refuse_taken_addresses(saved.instance)
     create(saved)
@@ -143,7 +144,7 @@ def unplace(row: InstanceRow) -> None:
 
 def _described(host: str, copy: ServerCopy, details: adoption.Details | None) -> SavedServer:
     if copy.instance is None:
-        raise Conflict(f"{host} has lost its record of the guest. Use `nova0 import` on the guest's disk file.")
+        raise Conflict(f"{host} has lost its record of the guest. Use `nova0 import FILE` on the guest's disk file.")
     saved = SavedServer(instance=copy.instance, host=host, runs=copy.guest.power_state == PowerState.RUNNING)
     if details is None or details.spec is None:
         return saved

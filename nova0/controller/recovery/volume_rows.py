@@ -31,7 +31,7 @@ from nova0.objects.volume import AttachedVolume
 def require_project(project_id: str) -> None:
     """Raise Conflict if the project does not exist."""
     if ProjectRow.one("id", project_id) is None:
-        raise Conflict(f"Its project {project_id} is not in the database. Use `nova0 export` to save its data.")
+        raise Conflict(f"Its project {project_id} is not in the database. Use `nova0 export SERVER` to save its data.")
 
 
 def type_for(saved: SavedVolume) -> VolumeTypeRow:
@@ -84,7 +84,7 @@ def adopt(volume_id: str, host: str, copy: VolumeCopy, details: adoption.Details
     """Create the row of a volume that is newer than the store."""
     volume = copy.volume
     if volume.label is None:
-        raise Conflict(f"Its owner is unknown. Use `nova0 export --local --volume` on {host} to save its data.")
+        raise Conflict(f"Its owner is unknown. Use `nova0 export --local --volume VOLUME` on {host} to save its data.")
     if VolumeRow.one("id", volume_id) is None:
         create(
             SavedVolume(

@@ -63,7 +63,7 @@ def status_of(node: Node, target: Target, timeout_s: float | None = None) -> Sto
     """Ask the standby about its copy. Raises MeshError."""
     status = node.stub(ReplicaAPI, target.host, timeout_s=timeout_s).status()
     if (node.roster.key_of(target.host) or (b"", b""))[1] != target.node_id:
-        raise NotAllowed(f"{target.host} is a different machine now: run `nova0 standby add` again to trust it")
+        raise NotAllowed(f"{target.host} is a different machine now: run `nova0 standby add HOST` again to trust it")
     return status
 
 

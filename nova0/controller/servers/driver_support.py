@@ -84,7 +84,7 @@ def require_for(row: InstanceRow, kind: str) -> None:
     if kind in _NOT_WITH_SHARES and (names := ", ".join(one.name for one in on_hosts(row.spec.shares))):
         raise Conflict(
             f"Instance {row.uuid} cannot {_NOT_WITH_SHARES[kind]}, because it uses a character device, a directory "
-            f"or a USB device of its host ({names}). Run `nova0 share detach` first."
+            f"or a USB device of its host ({names}). Run `nova0 share detach NAME SERVER` first."
         )
     if kind == "attach_volume":
         if (driver := driver_of(row)) and driver.volume_kind == NO_VOLUMES:

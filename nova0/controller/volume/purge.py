@@ -28,7 +28,7 @@ def obstacles(project_ids: Sequence[str], alive: set[str]) -> Iterator[str]:
         yield from ownership.foreign_uses(project_ids, query)
     for row in VolumeRow.where("lun IS NOT NULL"):
         if row.project_id in project_ids:
-            yield f"volume {row.id} is an iSCSI LUN (release it with `nova0 volume unmanage`)"
+            yield f"volume {row.id} is an iSCSI LUN (release it with `nova0 volume unmanage VOLUME`)"
     for operation in OperationRow.where(f"state IN {UNFINISHED} AND subject_kind = 'volume'"):
         target = VolumeRow.one("id", operation.subject)
         if target is None or target.project_id in project_ids:

@@ -17,7 +17,7 @@ from nova0.controller.volume.orders import on_the_wire
 from nova0.controller.volume.tables import NO_PROJECT, Stored, VolumeBackupRow, VolumeRow, VolumeSnapshotRow
 from nova0.trace import propagation
 
-UNMANAGE_HINT = "An administrator can release the LUN with `nova0 volume unmanage`, which keeps its data."
+UNMANAGE_HINT = "An administrator can release the LUN with `nova0 volume unmanage VOLUME`, which keeps its data."
 MIGRATING = ("migrating", "completing")
 
 

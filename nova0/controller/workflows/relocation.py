@@ -216,7 +216,7 @@ class Relocation(Workflow[StateT]):
                 self.start(server_actions.start, server.uuid)
                 return False
             elif plan.stops and server.vm_state == VmState.ERROR:
-                raise Failed("it is in ERROR: see `nova0 show`")
+                raise Failed("it is in ERROR: see `nova0 show SERVER`")
         except (ApiError, Failed) as error:
             if result:
                 result.outcome, result.error = "failed", error.message

@@ -87,7 +87,7 @@ def _bytes(value: object) -> float:
 
 
 def _static_address(address: str) -> str:
-    return f"the static address {address} is not kept, so run `nova0 shell` after the import and switch to DHCP"
+    return f"the static address {address} is not kept, so run `nova0 shell SERVER` after the import and switch to DHCP"
 
 
 def _proxmox_note(kind: str, value: str) -> str:

@@ -151,7 +151,7 @@ class Unpacker:
         except ValueError as error:
             raise BadFormat(f"{layer.label} has an unusable OVF descriptor: {error}") from None
         if len(names) > 1 and self._space.job.single_disk:
-            raise BadFormat(f"{layer.label} has {len(names)} disks, but an image has one: use `nova0 import`")
+            raise BadFormat(f"{layer.label} has {len(names)} disks, but an image has one: use `nova0 import FILE`")
         disks = []
         for name in names:
             file = find(archives.checked_path(layer, name)) or find(archives.checked_path(layer, unquote(name)))

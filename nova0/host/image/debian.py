@@ -138,7 +138,8 @@ def _work_directory(output_dir: Path, programs: dict[str, str]) -> Iterator[Path
     if "mmdebstrap" in missing and not has_apt():
         raise CannotBuild(
             "mmdebstrap is missing, and this distribution does not use apt: build the image on Debian or Ubuntu with "
-            "`nova0 image build debian [--container] --output DIR`, and add it here with `nova0 image add FILE`"
+            "`nova0 image build debian --output DIR` (a container also needs --container), "
+            "and add it here with `nova0 image add FILE`"
         )
     if missing:
         raise CannotBuild(f"required packages are missing: {install_hint(' '.join(missing))}")

@@ -24,13 +24,13 @@ declare(
         cfg.ListOpt(
             "shareable_directories",
             default=["/srv", "/mnt", "/media"],
-            help="Directories of this host that `nova0 share create` may share, including their subdirectories.",
+            help="Directories of this host that administrators may share, including their subdirectories.",
         ),
         cfg.ListOpt(
             "shareable_devices",
             default=[],
             item_type=types.String(regex=r"\A([0-9]+:([0-9]+|\*)|[A-Za-z][\w.-]*)\Z"),
-            help="Character devices of this host that `nova0 share create` may share in addition to GPU render nodes, "
+            help="Character devices of this host that administrators may share in addition to GPU render nodes, "
             "TUN, FUSE and USB serial adapters. An entry is a class in /sys/class, MAJOR:MINOR or MAJOR:*.",
         ),
     ]

@@ -121,8 +121,8 @@ def wrong_text(peer: Peer) -> str:
     name = peer.node if peer.is_users else peer.info.host
     unknown = not peer.is_users and not any(declared(topic) for topic in peer.wrong)
     other = (
-        "upgrade nova0 here if the topic is from a newer version, join with `nova0 token --topic` if it is a custom "
-        "topic, or else "
+        "upgrade nova0 here if the topic is from a newer version, join with `nova0 token --topic TOPIC` if it is a "
+        "custom topic, or else "
     )
     return (
         f"offers {entitlement.named(peer.wrong)}, which its certificate ({entitlement.says(peer.certificate)}) does "

@@ -95,7 +95,7 @@ def remedy(topic: str) -> str:
     roles = " or ".join(sorted(known.served_by))
     return (
         f"The topic requires role {roles}: run `nova0 leave`, then join with a token for that role (`nova0 token "
-        "--role`)"
+        "--role ROLE`)"
     )
 
 

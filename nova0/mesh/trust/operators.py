@@ -123,7 +123,7 @@ def load(path: Path) -> OperatorKey:
         return msgspec.msgpack.decode(base64.b64decode(path.read_bytes(), validate=False), type=OperatorKey)
     except wire.BROKEN:
         raise JoinRefused(
-            f"{path} is not an operator key: create one with `nova0 operator create` on a controller"
+            f"{path} is not an operator key: create one with `nova0 operator create NAME` on a controller"
         ) from None
 
 

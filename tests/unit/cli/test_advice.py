@@ -15,18 +15,24 @@ from nova0.cli.parser import Parser
 pytestmark = pytest.mark.once
 REPO = Path(__file__).parents[3]
 VALUE = "VALUE"  # It replaces what a program inserts. A user replaces the other words in capital letters.
-_PLACEHOLDER = re.compile(r"[A-Z]{2}")
+# These are stored descriptions and API values, which give no advice.
+NOT_ADVICE = ("Created by `nova0 login` on VALUE", "Managed by `nova0 addon`.", "nova0 network agent")
+_PLACEHOLDER = re.compile(r"[A-Z]{2}|\AN\Z")
 _QUOTED = re.compile(r"`(?:[A-Z0-9_]+=\S+ )?(?:sudo (?:-E )?)?nova0 ([a-z-][^`]*)`")
 _ALONE = re.compile(r"\A(?:# )?(?:sudo )?nova0 ([a-z-][^`\n]*)\Z")
-_JS_STRING = re.compile(r""""((?:[^"\\\n]|\\.)*)"|`((?:# )?(?:sudo )?nova0 [^`\n]*)`""")
+_JS_STRING = re.compile(r""""((?:[^"\\\n]|\\.)*)"|`((?:# )?(?:sudo )?nova0 [^`\n$]*)`""")
 
 
 def python_texts(path):
-    """Yield the line and the text of each string but the docstrings, of which only a command's own is printed."""
+    """Yield the line and the text of each string but the docstrings, the keys of tables and the regular expressions."""
     tree = ast.parse(path.read_text())
     skipped = {id(node.value) for node in ast.walk(tree) if isinstance(node, ast.Expr)}
     for node in ast.walk(tree):
-        if isinstance(node, ast.JoinedStr):
+        if isinstance(node, ast.Dict):
+            skipped.update(map(id, node.keys))
+        elif isinstance(node, ast.Call) and getattr(node.func, "attr", "") == "compile":
+            skipped.update(map(id, node.args))
+        elif isinstance(node, ast.JoinedStr):
             skipped.update(map(id, node.values))
             yield node.lineno, "".join(one.value if isinstance(one, ast.Constant) else VALUE for one in node.values)
         elif isinstance(node, ast.Constant) and isinstance(node.value, str) and id(node) not in skipped:
@@ -35,6 +41,8 @@ def python_texts(path):
 
 def script_texts(path):
     for number, line in enumerate(path.read_text().splitlines(), 1):
+        if line.lstrip().startswith(("//", "/*", "* ")):
+            continue
         for found in _JS_STRING.finditer(re.sub(r"\$\{[^{}]*\}", VALUE, line)):
             yield number, re.sub(r"\{\w+\}", VALUE, (found[1] or found[2] or "").replace('\\"', '"'))
 
@@ -88,6 +96,7 @@ def test_every_advised_command_parses(objection):
         for path, texts in sources
         if "nova0 " in path.read_text()
         for line, text in texts(path)
+        if text not in NOT_ADVICE
         for command in commands_in(text, objection.verbs)
     ]
     wrong = [f"{place}: nova0 {command}: {why}" for place, command in found if (why := objection(command))]

@@ -59,7 +59,7 @@ def _upgrade(request: Request, server_id: str, connect: Callable[[], End]) -> An
         )
         if (request.header("Upgrade") or "").lower() == "nova0-tunnel":
             why = f"This tunnel protocol is no longer supported: upgrade nova0 on the client. {why}"
-        raise ApiError(426, f"{why}, as `nova0 ssh` does.", headers={"Upgrade": "websocket"})
+        raise ApiError(426, f"{why}, as `nova0 ssh SERVER` does.", headers={"Upgrade": "websocket"})
 
     if request.environ.get("nova0.foreign_server"):
         raise errors.Unimplemented(

@@ -39,7 +39,7 @@ class ChangeShares(Replacement[ReplacementState]):
             if wanted[-1].host and row.host not in (None, wanted[-1].host):
                 raise Conflict(
                     f"Share {wanted[-1].name} is on another host than the server. Have an administrator run `nova0 "
-                    "migrate` to that host, or create a server with `nova0 launch --share`."
+                    "migrate SERVER` to that host, or create a server with `nova0 launch --share SHARE`."
                 )
             if row.host and not driver_support.drivers_of(row.host):  # Release 0.1.0 reports no capabilities.
                 raise Conflict("The server's host does not support shares or nesting. Upgrade nova0 there.")

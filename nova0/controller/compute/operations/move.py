@@ -62,7 +62,7 @@ class Move(Replacement[MoveStateT]):
         if not cls.ejects:
             raise Conflict(
                 f"Image {cdrom.image.id} in the CD drive of instance {row.uuid} is deleted or not active: eject it "
-                "first (`nova0 cdrom --eject`)."
+                "first (`nova0 cdrom SERVER --eject`)."
             )
         return {"cdrom": msgspec.to_builtins(cdrom.holding(None))}
 

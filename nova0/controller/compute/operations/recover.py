@@ -74,7 +74,7 @@ def send_staged_disk(operation: Replacement[Any], devices: list[str]) -> Done | 
     except (HostSilent, FileIncomplete) as error:
         return operation.again(error)
     except FileNotFoundError:
-        raise Failed("`nova0 restore` was interrupted: run it again") from None
+        raise Failed("`nova0 restore PATH` was interrupted: run it again") from None
     del devices[0]
     operation.next_round()
     return Done(next="transfer" if devices else None)

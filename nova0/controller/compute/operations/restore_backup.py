@@ -62,7 +62,9 @@ class RestoreBackup(InPlaceRestore[RestoreBackupState]):
     def accept(cls, row: InstanceRow, context: RequestContext, body: Backup) -> dict[str, Any]:
         saved, disk, volumes = body.server.instance, disk_on(storage_of(row.spec.disk), new_disk_id()), {}
         if added := row.spec.local_disks(disk).keys() - saved.local_disks(disk).keys():
-            raise Conflict(f"The backup lacks the server's ephemeral disk {min(added)}. Use `nova0 export --from`.")
+            raise Conflict(
+                f"The backup lacks the server's ephemeral disk {min(added)}. Use `nova0 export SERVER --from PATH`."
+            )
         for one in body.volumes:
             volume = server_snapshots.exclusive_volume(row.uuid, one.label.id)
             if one.wrapped_key != (keys.wrapped(volume.key_id) if volume.key_id else None):
@@ -71,7 +73,7 @@ class RestoreBackup(InPlaceRestore[RestoreBackupState]):
                 volume, context, name=SAFETY_SNAPSHOT, force=True, held=True, ignore_quota=True
             ).id
         if row.spec.root_volume and mappings.root_of(row.uuid).id not in volumes:
-            raise Conflict("The backup lacks the server's current root volume. Use `nova0 export --from`.")
+            raise Conflict("The backup lacks the server's current root volume. Use `nova0 export SERVER --from PATH`.")
         ShelvedFirmwareRow.create(instance_uuid=row.uuid, state=body.firmware)
         data = {"disk": disk, "format": body.disk_format, "devices": list(row.spec.local_disks(disk))}
         password = saved.encrypted_password or None

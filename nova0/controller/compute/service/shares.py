@@ -98,7 +98,7 @@ def delete(caller: Caller, share_id: str) -> None:
     if (row := ShareRow.one("id", share_id)) is None:
         raise NotFound.of("Share", share_id)
     if names := ", ".join(one.name for one in shares.servers_with(row)):
-        raise Conflict(f"Share {row.name} is attached to {names}. Run `nova0 share detach` first.")
+        raise Conflict(f"Share {row.name} is attached to {names}. Run `nova0 share detach NAME SERVER` first.")
     row.delete_instance()
 
 

@@ -141,7 +141,7 @@ def _issue(host: str, disk: str, title: str, remedy: str, server: str = "") -> I
 
 
 def _state_issue(host: str) -> Issue:
-    remedy = "enlarge it, or free space with `nova0 image rm`, `nova0 volume rm` or `nova0 migrate`"
+    remedy = "enlarge it, or free space with `nova0 image rm NAME`, `nova0 volume rm VOLUME` or `nova0 migrate SERVER`"
     return _issue(host, "the disk of the state directory", f"The disk of {host}", remedy)
 
 
@@ -171,7 +171,7 @@ def _storage(
     for host, report in reports.items():
         if report.shared_storage:
             issue = _issue(
-                host, "the shared storage", "The shared storage", "enlarge it, or delete servers with `nova0 rm`"
+                host, "the shared storage", "The shared storage", "enlarge it, or delete servers with `nova0 rm SERVER`"
             )
             add(report.shared_storage, issue, report.disk_gb, report.disk_free_gb)
         for pool in report.pools:
@@ -179,7 +179,7 @@ def _storage(
             if is_state_disk is None:  # For an older host, one issue stands for two disks only while both are full.
                 is_state_disk = pool.driver == "file" and pool.total_gb == report.disk_gb and has_full_state_disk(host)
             if not (is_state_disk or pool.driver == "lvm"):  # These have issues of their own.
-                remedy = "enlarge it, or free space with `nova0 volume rm` or `nova0 volume migrate`"
+                remedy = "enlarge it, or free space with `nova0 volume rm VOLUME` or `nova0 volume migrate VOLUME`"
                 issue = _issue(host, f"the volume pool {pool.backend}", f"Volume pool {pool.backend} of {host}", remedy)
                 add(pool.shared or (host, pool.backend), issue, pool.total_gb, pool.free_gb)
     return list(found.values())

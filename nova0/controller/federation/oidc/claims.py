@@ -126,7 +126,7 @@ def _check_audience(settings: Settings, claims: Claims) -> None:
     if clients != [settings.client_id] and set(settings.audiences).isdisjoint([*clients, *audiences]):
         raise Invalid(
             f"the token was issued to another client or audience ({printable(', '.join(clients)) or 'none'}); "
-            "an administrator can allow it with `nova0 sso add --audience`"
+            "an administrator can allow it with `nova0 sso add NAME --audience AUDIENCE`"
         )
 
 

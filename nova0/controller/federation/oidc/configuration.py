@@ -73,6 +73,6 @@ def _warnings(client: Client, auth_methods: list[str]) -> Iterator[str]:
     except Unavailable as error:
         yield f"the client ID and secret are not verified: {error.message}"
     if not client.metadata.device_authorization_endpoint:
-        yield "the provider has no device flow, so `nova0 login` will not work"
+        yield "the provider has no device flow, so `nova0 login URL` will not work"
     if "offline_access" not in client.scope.split() and client.issuer != GOOGLE:
         yield "without the scope offline_access, the provider may issue no refresh tokens for the periodic check"

@@ -31,7 +31,7 @@ from nova0.controller.identity.credentials import Vault
 
 LIFETIME_S = 900
 _CODE, _DEVICE = "authorization_code", "urn:ietf:params:oauth:grant-type:device_code"
-_SCOPE_HINT = "; an administrator can choose the scopes with `nova0 sso add --scopes`"
+_SCOPE_HINT = "; an administrator can choose the scopes with `nova0 sso add NAME --scopes SCOPES`"
 
 
 class _Device(msgspec.Struct):

@@ -131,7 +131,9 @@ def _read(state_dir: Path, may_make: bool = False) -> bytes:
 def _kept(path: Path, may_make: bool) -> bytes:
     if may_make and not path.exists():  # A failed write is an error of the disk, and not a lost key.
         offload(atomic_file.create, path, secrets.token_hex(32) + "\n")
-        log.warning("created %s: no encrypted volume or secret can be read without it, so run `nova0 backup`", path)
+        log.warning(
+            "created %s: no encrypted volume or secret can be read without it, so run `nova0 backup PATH`", path
+        )
     try:
         return path.read_bytes()
     except OSError as error:

@@ -57,7 +57,7 @@ class RecoverVolume(VolumeOperation[RecoverVolumeState]):
             self.next_round()
             return self.later(error)
         except FileNotFoundError:
-            raise Failed("`nova0 restore` was interrupted: run it again") from None
+            raise Failed("`nova0 restore PATH` was interrupted: run it again") from None
         return Done(commit=lambda: self.finish(attachments.resting_status(self.uuid)))
 
     def failure(self, error: Exception) -> str:

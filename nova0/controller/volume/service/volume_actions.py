@@ -63,7 +63,7 @@ def revert(caller: Caller, volume_id: str, snapshot_id: str, *, keep_size: bool 
     if snapshot.size_gb != row.size_gb and not keep_size:
         raise BadRequest(
             f"Volume {row.id} cannot be reverted, because its size differs from the snapshot's. Create a new "
-            "volume from the snapshot, or use `nova0 volume revert`, which keeps the new size."
+            "volume from the snapshot, or use `nova0 volume revert VOLUME`, which keeps the new size."
         )
     work.change(row, status="reverting")
     work.change(snapshot, status="restoring")

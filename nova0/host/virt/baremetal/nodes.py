@@ -77,7 +77,10 @@ class Nodes:
                 )
             elif name in self._unreachable:
                 what = f"the power state of node {name} is unknown: {self._unreachable[name]}"
-                remedy = f"check the connection, or update its address and credentials with `nova0 node add {name}`"
+                remedy = (
+                    f"check the connection, or update its address and credentials with "
+                    f"`nova0 node add {name} URL --class CLASS`"
+                )
                 found.append(Trouble(what=what, remedy=remedy, server=node.server or "", key=f"power state {name}"))
         return found
 

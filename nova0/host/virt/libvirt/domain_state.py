@@ -23,7 +23,7 @@ POWER = {
 STOPPED = (5, 6)  # states in which a domain has no process
 LAST_BYTES = 16384  # of a console, in which a kernel's last words are
 _PANIC = re.compile(r"Kernel panic - not syncing: ([^\r\n]{1,200})")
-_WATCHDOG = "the guest's watchdog expired: check the console with `nova0 log`, then reboot the server"
+_WATCHDOG = "the guest's watchdog expired: check the console with `nova0 log SERVER`, then reboot the server"
 _FAILED = "QEMU exited unexpectedly or was killed: see the host's libvirtd log, then start the server again"
 
 
@@ -58,7 +58,7 @@ def failure(reason: str) -> str:
 def _panic(console: bytes) -> str:
     reasons = _PANIC.findall(console.decode(errors="replace"))
     words = f" ({reasons[-1].strip()})" if reasons else ""
-    return f"the guest's kernel panicked{words}: check the console with `nova0 log`, then start the server again"
+    return f"the guest's kernel panicked{words}: check the console with `nova0 log SERVER`, then start the server again"
 
 
 def _io_error(domain: Any) -> tuple[str, bool]:

@@ -49,7 +49,7 @@ _EXPLANATIONS = {
     UNCHECKED: "the host could not search all of {path} for setuid files in time. An administrator can disable "
     "scan_shared_directories",
     UNGUARDED: "map_shared_directories is disabled, or the host is a container whose manager intercepts system calls",
-    OVERLAPS: "another container writes to the same files through bindfs. `nova0 show` gives its reason",
+    OVERLAPS: "another container writes to the same files through bindfs. `nova0 show SERVER` gives its reason",
 }
 
 

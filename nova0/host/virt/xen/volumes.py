@@ -62,7 +62,7 @@ class XenVolumes(DomainVolumes):
 
     def grow(self, uuid: str, attachment_id: str, size_bytes: int) -> None:
         if self._is_active(uuid):
-            raise NotSupported(f"{self.host}: a Xen guest sees the new size of a volume after `nova0 restart`")
+            raise NotSupported(f"{self.host}: a Xen guest sees the new size of a volume after `nova0 restart SERVER`")
 
     def _disk(self, volume: AttachedVolume, source: VolumeSource, devices: ET.Element) -> ET.Element:
         domain_xml.check_volume(volume)

@@ -44,5 +44,5 @@ def check(instance: Instance) -> None:
     if instance.image is None or properties.get(instant.PROTOCOL_PROPERTY) != instant.PROTOCOL:
         raise CannotClone(
             f"its image lacks the property {instant.PROTOCOL_PROPERTY}={instant.PROTOCOL}: use an image from a "
-            "current `nova0 image build`"
+            "current `nova0 image build NAME`"
         )
