@@ -9,7 +9,8 @@ from datetime import datetime
 
 import pytest
 
-from tests import alert_receivers
+from tests import alert_receivers, oci
+from tests.vm.hosts import run
 from tests.vm.mixed_lab import MixedLab
 from tests.waiting import wait_until
 
@@ -30,6 +31,11 @@ def lab(switch, capability_cache, tiny_image, root_filesystems, tmp_path):
         try:
             made.start()
             made.do("image", "add", root_filesystems["exe"], "--name", "tiny-container")
+            image = oci.build(tmp_path / "oci")
+            for version in (1, 2):
+                run("umoci", "config", "--image", image, f"--config.env=VERSION={version}")
+                run("skopeo", "copy", f"oci:{image}", f"oci-archive:{tmp_path}/app{version}.tar")
+                made.do("image", "add", tmp_path / f"app{version}.tar", "--name", f"app{version}")
             for destination in (made.webhook, made.smtp):
                 made.do("alert", "add", destination.url)
             yield made
@@ -60,6 +66,13 @@ def test_a_healthy_cloud_is_silent_and_each_fault_is_one_message_and_one_more_at
     lab.launch("tiny", "vm", "--host", "lab1")
     for line in ("stop vm box", "start vm box", "migrate vm", "snapshot create vm one", "snapshot create box one"):
         lab.do(*line.split())
+    lab.launch("app1", "app", "--restart", "always", "--host", "lab1")
+    for line in ("update app app2 --watch 2", "drain lab1 --restart", "undrain lab1"):
+        lab.do(*line.split())
+    boots = lab.do("log", "vm").count("nova0-tiny ready:")
+    for name in ("box", "vm"):
+        lab.shell(name, "(sleep 1; reboot) >/dev/null 2>&1 &")
+    wait_until(lambda: lab.do("log", "vm").count("nova0-tiny ready:") > boots, timeout_s=WAIT_S, interval_s=2)
     for name in ("lab2", "lab1"):
         lab.nova0(name, "down", timeout_s=180)
         lab.nova0(name, "up", "--daemon", timeout_s=180)
