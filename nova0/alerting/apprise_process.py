@@ -156,4 +156,4 @@ def _run(order: dict[str, Any]) -> dict[str, Any]:
 if __name__ == "__main__":
     with redirect_stdout(sys.stderr):
         outcome = _run(json.load(sys.stdin))
-    json.dump(outcome, sys.stdout)
+    print(json.dumps(outcome))

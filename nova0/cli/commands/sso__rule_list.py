@@ -31,5 +31,5 @@ def run(args: argparse.Namespace) -> Result:
         entries.append(one | {"limits": text, "project": f"{one['name']}-USER"})
     keys = ("provider", "group", "member_count", "role", "project", "limits")
     rows = [[one.get(key, "") for key in keys] for one in entries]
-    empty = "no rules: add one with `nova0 sso-rule add GROUP`"
+    empty = "no rules: add one with `nova0 sso-rule add GROUP --project PROJECT`"
     return Result(found, Rows(["PROVIDER", "GROUP", "MEMBERS", "ROLE", "PROJECT", "LIMITS"], rows, empty))

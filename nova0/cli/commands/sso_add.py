@@ -109,7 +109,7 @@ def run(args: argparse.Namespace) -> Result:
         for uri in saved["redirect_uris"]:
             print(f"register this redirect address: {uri}")
         if not old:
-            print("give its users access with `nova0 sso-rule add GROUP`")
+            print("give its users access with `nova0 sso-rule add GROUP --project PROJECT`")
             print(
                 f"some providers keep confirming removed users: run `nova0 sso set {args.name} --max-session-age 30d`"
             )

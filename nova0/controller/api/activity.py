@@ -17,7 +17,7 @@ from nova0.controller.db.store import Store
 
 # These patterns match the path of a route, followed by a space and its action.
 _NOT_CHANGES = re.compile(
-    r"/(preview|check|overviews|net-trace|remote-consoles|auth/tokens|ec2tokens|s3tokens|NOVA0-SSO/rules) $"
+    r"/(preview|check|overviews|net-trace|remote-consoles|auth/tokens|ec2tokens|s3tokens|NOVA0-SSO/rules) \Z"
     r"|^/(schedule|uplink)/|^/buckets/<name>/(content|objects) | os-(get|show)"
 )
 _PRIVATE = re.compile("^/(identity|key-manager)/|/os-keypairs")  # These concern a user rather than a project.

@@ -149,7 +149,7 @@ def _with_history(job: JobRow, report: Report) -> Report:
     """Add what earlier jobs have found and this one has not refuted, so that no health issue ends without a reason."""
     if report.errors and not report.faults:
         report = replace(report, faults=_aborted(job, report.errors[0]).faults)
-    previous = last(PlanRow.known("id", job.plan_id), job.kind)
+    previous = last(PlanRow(id=job.plan_id), job.kind)
     before: Report = previous.report if previous else Report()
     earlier = faults(previous) if previous else {}
     if not report.summary:

@@ -34,7 +34,8 @@ def issue_token(caller: Caller, provider: ProviderRow, profile: Profile, *, need
             profile.hint or f"The provider sent these groups: {backend.printable(', '.join(profile.groups)) or 'none'}."
         )
         raise Forbidden(
-            f"{user.name} has no project. {hint} An administrator can add a rule with `nova0 sso-rule add GROUP`.",
+            f"{user.name} has no project. {hint} "
+            "An administrator can add a rule with `nova0 sso-rule add GROUP --project PROJECT`.",
             "NoRole",
         )
     return issued

@@ -25,5 +25,6 @@ SPEC = ServiceSpec(
         Check("retention", "health.dates:retention"),
         Check("missing_data", "recovery.missing:issues", has_offline_form=True),
     ),
+    outlive_hosts=("activity",),
     plain="activity debt fact lease operation outbox",
 )

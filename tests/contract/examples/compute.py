@@ -32,6 +32,14 @@ def full_pool(lab):
         yield "is nearly full"
 
 
+@contextmanager
+def failed_server(lab):
+    server = (tenant := lab.tenant()).need("servers")
+    with reporting(lab, lambda state: state.update(exits={server: {"failure": "its kernel panicked"}})):
+        yield "has failed: its kernel panicked"
+    tenant.call("DELETE", f"/v2.1/servers/{server}")
+
+
 def backup_plan(tenant):
     tenant.call("POST", "/nova0/v1/backup-plans", {"backup_plan": {"tag": "saved", "period": "daily", "rotation": 1}})
     return lambda: tenant.call("GET", "/nova0/v1/backup-plans")
@@ -83,4 +91,4 @@ EXAMPLES = {
     ),
 }
 SETTINGS = {"backup plan": backup_plan, "server snapshot": server_snapshot, "share": share, "ratio": allocation_ratio}
-FAULTS = {"backup_plans": failed_plan, "disk_space": full_pool}
+FAULTS = {"backup_plans": failed_plan, "disk_space": full_pool, "servers": failed_server}

@@ -1,6 +1,7 @@
 """The changes of health issues become few messages, in time. The clock is simulated, but not the limits."""
 
 import ast
+import re
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -134,12 +135,12 @@ def test_a_key_decides_which_issue_has_ended_and_takes_over_the_record_of_releas
 def test_every_issue_in_the_source_has_a_key():
     root, keyless = Path(tracker.__file__).parents[2], []
     for path in [*root.glob("nova0/**/*.py"), *root.glob("agents/*.py")]:
-        if "Issue(" in (text := path.read_text()) or "Trouble(" in text:
+        if re.search(r"(Issue|Trouble|Problem)\(", text := path.read_text()):
             calls = (node for node in ast.walk(ast.parse(text)) if isinstance(node, ast.Call))
             keyless += [
                 f"{path}:{call.lineno}"
                 for call in calls
-                if getattr(call.func, "id", "") in ("Issue", "Trouble")
-                and "key" not in [one.arg for one in call.keywords]
+                if getattr(call.func, "id", "") in ("Issue", "Trouble", "Problem")
+                and not {"key", None} & {one.arg for one in call.keywords}  # None stands for **fields.
             ]
     assert keyless == []

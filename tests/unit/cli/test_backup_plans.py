@@ -147,7 +147,7 @@ def test_the_last_scheduled_backup_outlasts_any_number_of_requests(tmp_path):
         run("schedule", "friday")
         assert run("request", "by hand") == ["friday"] and JobRow.select().count() == jobs.MAX_HISTORY
 
-    plan = PlanRow(id="plan")
+    plan = PlanRow(id="plan", destination="/nas")
     with closing(open_store(tmp_path / "store.sqlite")) as store:
         store.write(scenario)
 

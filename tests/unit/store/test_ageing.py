@@ -16,6 +16,7 @@ from nova0.controller.compute import usage
 from nova0.controller.compute.hosts import reports
 from nova0.controller.compute.operations.staged import new_disk_id
 from nova0.controller.db import ageing, slow_clock
+from nova0.controller.db.activity.table import ActivityRow
 from nova0.controller.db.compute_tables import (
     ActionEventRow,
     ActionRow,
@@ -188,6 +189,7 @@ def test_ten_thousand_go_in_pieces_that_keep_nobody_waiting_and_the_file_shrinks
     def fill(first):
         for number in range(first, first + 500):
             a_server(f"{number:08}", 100, user_data=None, metadata={"text": "x" * 300})
+        ActivityRow.delete().execute()  # The activity log has a retention of its own.
 
     for first in range(0, count, 500):
         store.write(lambda first=first: fill(first))

@@ -26,7 +26,7 @@ class Subject(NamedTuple):
 
 
 def singular(noun: str) -> str:
-    return re.sub("(?<![suo])(?<!dn)s$", "", re.sub("ies$", "y", noun))
+    return re.sub(r"(?<![suo])(?<!dn)s\Z", "", re.sub(r"ies\Z", "y", noun))
 
 
 def looked_up(subject: Subject) -> Subject:

@@ -53,7 +53,7 @@ function Provider({ of }) {
   return html`<${Card} title=${of.id} actions=${tone !== "idle" && html`<button disabled=${isChecking} onClick=${attempt(check)}>${t("Check now")}</button>`}>
     <p><${Badge} tone=${tone}>${status}<//> ${facts.filter(Boolean).join(" · ")}</p>
     ${of.error && html`<p class="problem">${of.error}</p>`}
-    <${Table} brief label=${of.id} columns=${columns} rows=${of.rules} empty=${{ title: t("No group has a role. Add a rule with `nova0 sso-rule add GROUP`.") }} />
+    <${Table} brief label=${of.id} columns=${columns} rows=${of.rules} empty=${{ title: t("No group has a role. Add a rule with `nova0 sso-rule add GROUP --project PROJECT`.") }} />
   <//>`;
 }
 
