@@ -36,6 +36,7 @@ class Destination:
     heartbeat_s: int = 0
     muted_until: float = 0.0
     reminds: bool = False
+    tested_at: float = 0.0  # A test message has arrived at this time, so the refused ones may be accepted too.
 
     @property
     def is_muted(self) -> bool:
@@ -92,7 +93,7 @@ class Alerter:
             if not self._workers.get(id) and (destination.heartbeat_s or self._state.deliveries[id].waiting):
                 self._news[id] = Event()
                 self._workers[id] = gevent.spawn(self._beat if destination.heartbeat_s else self._deliver, id)
-            elif self._state.deliveries[id].queue:
+            elif id in self._news:
                 self._news[id].set()
 
     def stop(self) -> None:
@@ -139,8 +140,10 @@ class Alerter:
     def _deliver(self, id: str) -> None:
         """Send the new messages in order, and repeat the refused ones while no new one waits."""
         delivery, retry_s = self._state.deliveries[id], FIRST_RETRY_S
-        repeat_s, repeat_at = FIRST_RETRY_S, 0.0
+        repeat_s, repeat_at, tested_at = FIRST_RETRY_S, 0.0, self._destinations[id].tested_at
         while delivery.waiting and not (destination := self._destinations[id]).is_muted:
+            if destination.tested_at != tested_at:
+                repeat_at, tested_at = 0.0, destination.tested_at
             if not delivery.queue:
                 self._news[id].clear()
                 if not self._news[id].wait(max(0.0, repeat_at - time.monotonic())):

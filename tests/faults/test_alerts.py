@@ -111,6 +111,22 @@ def test_a_dead_host_is_one_message_that_survives_a_crash_of_the_controller(lab,
     assert not tracebacks(lab)
 
 
+def test_a_successful_test_ends_the_long_pause_after_a_refusal(tmp_path, webhook, request):
+    slowly = {"nova0.alerting.alerter": "POLL_INTERVAL_S, FIRST_RETRY_S = 0.5, 3600"}
+    machine = FakeMachine(tmp_path / "lab1", **alert_receivers.overriding(tmp_path, OVERRIDES | slowly))
+    request.addfinalizer(machine.kill)
+    machine.run("up", "--daemon", "--no-host", "--port", machine.port)
+    webhook.answer(401)
+    machine.run("alert", "add", webhook.url)
+    (machine.folder / "home/controller-fault").touch()
+    wait_until(lambda: destination(machine)["queued"] == 2, "the fault and the failing destination are refused")
+    wait_until(lambda: len(webhook.requests()) == 2)
+    webhook.answer(200)
+    machine.run("alert", "test")
+    assert [summary(webhook.wait_for(number)) for number in (1, 2)] == [[], ["began tasks controller"]]
+    wait_until(lambda: destination(machine)["status"] == "active")
+
+
 @contextmanager
 def ntfy(folder):
     """Yield the URL of a topic and a function that lists its texts. Without the real program, a mock has its limit."""

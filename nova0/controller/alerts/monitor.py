@@ -95,7 +95,9 @@ class Monitor:
             return None
 
         return [
-            Destination(row.id, row.name, opened(row.sealed_url), row.heartbeat_s, row.muted_until, row.reminds)
+            Destination(
+                row.id, row.name, opened(row.sealed_url), row.heartbeat_s, row.muted_until, row.reminds, row.tested_at
+            )
             for row in self._store.read(service.listed)
         ]
 

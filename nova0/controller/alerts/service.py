@@ -90,7 +90,10 @@ def test(caller: Caller, name: str) -> str:
     row = caller.store.read(lambda: find(name))
     url = Vault(caller.services.state_dir).opened(row.sealed_url)
     sender = mesh.members()[0]["host"] if (mesh := caller.services.mesh) else "controller"
-    return transport.send(url, sender, None if row.heartbeat_s else Message()).error
+    error = transport.send(url, sender, None if row.heartbeat_s else Message()).error
+    if not error and caller.store.read(deliveries).get(row.id, Delivery()).refused:
+        caller.store.write(lambda: DestinationRow.change({"id": row.id}, tested_at=now()))
+    return error
 
 
 def listed() -> list[DestinationRow]:

@@ -17,6 +17,7 @@ class DestinationRow(Table):
     muted_until = FloatField(default=0.0)
     created_at = FloatField(default=now)
     reminds = BooleanField(default=False)  # The destination gets a daily reminder of the open issues.
+    tested_at = FloatField(default=0.0)  # A test last succeeded at this time while refused messages were waiting.
 
     publishes = (Publication("alerts", TO_ADMINS),)
 

@@ -1,1 +1,2 @@
 ALTER TABLE "alert_destination" ADD COLUMN "reminds" BOOLEAN NOT NULL DEFAULT FALSE;
+ALTER TABLE "alert_destination" ADD COLUMN "tested_at" REAL NOT NULL DEFAULT 0;
