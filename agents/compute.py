@@ -43,7 +43,7 @@ from nova0.mesh.surface import every
 from nova0.objects.backup import Bitmaps, CaptureStatus, Chunk
 from nova0.objects.devices import FirmwareState
 from nova0.objects.diagnostics import Check, Diagnostics, GuestCounters, HostLoad, HostSpans
-from nova0.objects.host import GuestInfo, HeldGuest, HostState, MigrationMode, MigrationProgress
+from nova0.objects.host import Exits, GuestInfo, HeldGuest, HostState, MigrationMode, MigrationProgress
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
 from nova0.objects.network.connections import TrackedConnection
@@ -289,6 +289,9 @@ class ComputeAgent(ComputeAPI):
     def check_share(self, share: Share) -> str:
         driver = self.machine.driver
         return share.source if driver.simulated else offload(resolve, share, driver.state_dir)
+
+    def keep_failure(self, uuid: str, exits: Exits) -> None:
+        self._guests.failures.take_over(uuid, exits)
 
     def share_warnings(self, uuid: str) -> list[str]:
         return self.machine.driver.share_warnings(uuid)

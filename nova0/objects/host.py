@@ -89,6 +89,7 @@ class Exits(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
     last_status: Annotated[int, Meta(ge=0, le=255)] | None = None  # As in a shell, signal N is 128 + N.
     failure: Name = ""  # This is a clause, such as "its kernel panicked". It lasts until the guest runs steadily.
     is_restarting: bool = False  # The restart policy answers the failure.
+    cannot_start: bool = False  # The failure has happened before the guest ran.
     is_recovering: bool = False  # The guest was started after the failure, and has not run for long enough.
     is_exiting: bool = False  # A container has no first process at the moment, and no exit is recorded yet.
 

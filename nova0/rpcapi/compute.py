@@ -22,7 +22,7 @@ from nova0.objects.fields import (
     Uuid,
     Word,
 )
-from nova0.objects.host import GuestInfo, HeldGuest, HostState, MigrationMode, MigrationProgress
+from nova0.objects.host import Exits, GuestInfo, HeldGuest, HostState, MigrationMode, MigrationProgress
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import Instance
 from nova0.objects.network.connections import TrackedConnections
@@ -464,6 +464,10 @@ class ComputeAPI(Surface):
     def check_share(self, share: Share) -> Line:  # type: ignore[empty-body]
         """Return the real path of a directory, the path of a character device or the full ID of a USB device. Raises
         DriverError if the host does not have it or does not share it."""
+
+    @call(timeout=SHORT, allow=CONTROLLER, repeatable=True)
+    def keep_failure(self, uuid: Uuid, exits: Exits) -> None:
+        """Report the failure that a stopped guest had on its previous host, until the guest is started or stopped."""
 
     @call(timeout=SHORT, allow=CONTROLLER, repeatable=True)
     def share_warnings(self, uuid: Uuid) -> list[Line]:  # type: ignore[empty-body]

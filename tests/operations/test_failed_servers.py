@@ -6,13 +6,14 @@ from nova0.cli.cloud import clouds
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.servers import acting
 from nova0.config import CONF
+from nova0.controller.compute.hosts import exits
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.host.guests import failures
 from nova0.host.virt.fake import FakeDriver
 from nova0.objects.host import Exits
 from tests.operations.test_update_application import KIND, outcome
 from tests.operations.test_workflows import OPERATIONS, ended, start
-from tests.operations.world import CONTROLLER, PASSWORD
+from tests.operations.world import CONTROLLER, HOSTS, PASSWORD
 from tests.waiting import wait_until
 
 
@@ -100,6 +101,28 @@ def test_a_guest_that_cannot_start_is_an_issue_until_it_starts(world, request):
     CONF.clear_override("fail", group="fake")
     world.do(server, "reboot", {"type": "HARD"})
     assert not issues(world)
+
+
+def test_a_failure_moves_with_its_server_and_a_failed_start_is_a_new_issue(world, request):
+    def keys():
+        for machine in (world.machines[host] for host in HOSTS):
+            machine.upkeep.look()
+            machine.resources.report()
+        return [(one.host, one.key) for one in exits.issues(world.services)]
+
+    crash(world, server := world.boot(host="lab1"))
+    assert keys() == [("lab1", "down")]
+    world.do(server, "migrate", {"host": "lab2"})
+    world.do(server, "confirmResize")
+    assert keys() == [("lab2", "down")]
+    CONF.set_override("fail", {"start": "*"}, group="fake")
+    request.addfinalizer(lambda: CONF.clear_override("fail", group="fake"))
+    world.request("POST", f"/v2.1/servers/{server}/action", {"os-start": None})
+    wait_until(lambda: keys() == [("lab2", "cannot start")], keys)
+    world.wait_idle()
+    CONF.clear_override("fail", group="fake")
+    world.do(server, "reboot", {"type": "HARD"})
+    assert keys() == []
 
 
 def test_a_crash_loop_is_one_issue_with_few_writes_and_a_successful_exit_is_none(world, monkeypatch):

@@ -59,7 +59,7 @@ def test_a_program_that_fails_once_is_an_issue_until_a_stop_and_one_that_succeed
     lab.push(CRASH)
     lab.do("image", "add", lab.app)
     assert "job has run and exited" in lab.do("launch", lab.app, "job", "--command", "true", "--restart", "always")
-    assert f"dead has failed: {FAILURE}" in lab.do("launch", lab.app, "dead")
+    assert f"dead has failed: {FAILURE}" in lab.do("launch", lab.app, "dead", "--command", "'sleep 0.3; exit 3'")
     wait_until(lambda: f"dead has failed: {FAILURE}" in (lab.servers()["dead"]["reason"] or ""), lab.servers)
     lab.do("stop", "dead")
     wait_until(lambda: lab.servers()["dead"]["failure"] is None, lab.servers)

@@ -152,3 +152,7 @@ def test_a_kernel_that_panics_is_shown_with_its_last_words(lab: Lab) -> None:
     assert "server one has failed: its kernel panicked" in issue
     assert "is already stopped" in lab.nova0("lab1", "stop", "one")
     wait_until(lambda: not failures(lab), "the failure is dismissed")
+
+    lab.nova0("lab1", "start", "one")  # The console's log still has the panic.
+    subprocess.run(["pkill", "-KILL", "-f", f"qemu-system.*-uuid {lab.servers()['one']['id']}"], check=True)
+    wait_until(lambda: "was killed" in (lab.servers()["one"]["failure"] or ""), lab.servers)

@@ -216,7 +216,8 @@ def run(args: argparse.Namespace) -> Result:
         mount_warnings.warn(cloud, server_id, args.name)
     if oci.is_oci(image):
         application_settings.warn_of_unmounted_volumes(cloud, server_id, args.name)
-    exited = exits.of_server(cloud, server_id, waits=True) if oci.is_oci(image) and not args.no_wait else {}
+    watch_s = 0 if args.json else exits.LAUNCH_WATCH_S
+    exited = exits.of_server(cloud, server_id, watch_s=watch_s) if oci.is_oci(image) and not args.no_wait else {}
     addresses = servers.addresses(server)
     lan_address = networks.lan_address(server, networks.required_lan(cloud)) if args.lan else None
 

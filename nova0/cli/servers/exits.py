@@ -9,7 +9,8 @@ from typing import Any
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure
 
-EXIT_WAIT_S, POLL_INTERVAL_S = 10.0, 0.05
+EXIT_WAIT_S, POLL_INTERVAL_S = 10.0, 0.1
+LAUNCH_WATCH_S = 1.5  # A program with a wrong configuration usually exits within this time.
 
 
 def listed(cloud: Cloud) -> dict[str, dict[str, Any]]:
@@ -19,14 +20,19 @@ def listed(cloud: Cloud) -> dict[str, dict[str, Any]]:
     return {}
 
 
-def of_server(cloud: Cloud, server_id: str, *, waits: bool = False) -> dict[str, Any]:
-    """Return a server's exits, or nothing. With `waits`, wait for the status of a program that is just exiting."""
-    deadline = time.monotonic() + EXIT_WAIT_S * waits
+def of_server(cloud: Cloud, server_id: str, *, watch_s: float | None = None) -> dict[str, Any]:
+    """Return a server's exits, or nothing.
+
+    With `watch_s`, wait that long for a first exit, and longer for the status of a program that is just exiting.
+    """
+    began = time.monotonic()
     with suppress(Failure):  # The server's cell is unreachable, or the controller has an earlier release.
-        path = f"/servers/{server_id}/exits"
-        while (found := cloud.get("nova0", path)["exits"])["is_exiting"] and time.monotonic() < deadline:
+        while True:
+            found: dict[str, Any] = cloud.get("nova0", f"/servers/{server_id}/exits")["exits"]
+            limit_s = EXIT_WAIT_S if found["is_exiting"] else watch_s
+            if watch_s is None or found["last_status"] is not None or time.monotonic() - began >= (limit_s or 0):
+                return found
             time.sleep(POLL_INTERVAL_S)
-        return dict(found)
     return {}
 
 

@@ -28,7 +28,7 @@ from nova0.system.threads import let_others
 LOG = logging.getLogger(__name__)
 FILE = "failures"  # This file is among the records.
 STEADY_S = 30.0  # A guest that was started after a failure has recovered when it has run for this long.
-MAX_FAILURE_LENGTH = 255
+MAX_CAUSE_LENGTH = 220  # The end of a longer error is kept, because a hypervisor names the cause last.
 _UP = (PowerState.RUNNING, PowerState.PAUSED)
 
 
@@ -76,6 +76,12 @@ class Failures:
                 run.started_at, Exits(restarts=run.exits.restarts, last_status=run.exits.last_status)
             )
 
+    def take_over(self, uuid: str, exits: Exits) -> None:
+        """Continue the failure of a stopped guest that has arrived from another host."""
+        if record := self._records.get(uuid):
+            self._runs[uuid] = Run(record.started_at, exits, is_failed_start=exits.cannot_start)
+            self._save()
+
     def forget_failed_start(self, uuid: str) -> None:
         if (run := self._runs.get(uuid)) and run.is_failed_start:
             del self._runs[uuid]
@@ -91,8 +97,9 @@ class Failures:
         except MeshError as error:
             if record := self._records.get(uuid):
                 cause = one_line(error.message.removeprefix(f"{self._records.host}: "))
-                failure = f"it could not be started ({cause[: MAX_FAILURE_LENGTH - 30]})"
-                self._runs[uuid] = Run(record.started_at, Exits(failure=failure), is_failed_start=True)
+                cause = cause if len(cause) <= MAX_CAUSE_LENGTH else f"...{cause[-MAX_CAUSE_LENGTH:]}"
+                exits = Exits(failure=f"it could not be started ({cause})", cannot_start=True)
+                self._runs[uuid] = Run(record.started_at, exits, is_failed_start=True)
             raise
         else:
             self.forget_failed_start(uuid)
@@ -158,7 +165,7 @@ class Failures:
         is_fenced = uuid in self._lease.cut or self._lease.has_ended_for(uuid)
         if now.failure and record.run and not is_fenced:
             return Run(record.started_at, now)
-        now = replace(now, failure="", is_restarting=False)
+        now = replace(now, failure="", is_restarting=False, cannot_start=False)
         if not before.exits.failure or before.is_failed_start or now.last_status == 0:
             return Run(record.started_at, now)
         if not is_up:  # An operation has stopped the guest, or the hypervisor has forgotten the failure.
@@ -167,7 +174,13 @@ class Failures:
         if abs(time.time() - (record.started_at or 0)) >= STEADY_S:
             return Run(record.started_at, now)
         earlier = before.exits
-        recovering = replace(now, failure=earlier.failure, is_restarting=earlier.is_restarting, is_recovering=True)
+        recovering = replace(
+            now,
+            failure=earlier.failure,
+            is_restarting=earlier.is_restarting,
+            cannot_start=earlier.cannot_start,
+            is_recovering=True,
+        )
         return Run(before.started_at, recovering)
 
     def _save(self) -> None:

@@ -53,6 +53,7 @@ ALLOWED = {
     ("nova0/host/virt/lxc/driver.py", "_log_warnings"): "a log",
     ("nova0/host/virt/lxc/out_of_memory.py", "check"): "a log, and notes whose loss only repeats or omits a report",
     ("nova0/host/virt/lxc/directory_mounts.py", "_lock_for_guard"): "an empty lock file",
+    ("nova0/host/virt/libvirt/console_log.py", "append"): "a log",
     ("nova0/system/mounts.py", "id_mapping"): "kernel settings",
     ("nova0/host/shares/caller.py", "Caller.become"): "a kernel setting",
     ("nova0/host/virt/lxc/overlay.py", "_initialize"): "a new disk, which atomic_file moves into place",

@@ -58,6 +58,8 @@ def _issue(row: InstanceRow, exits: Exits) -> Issue:
     if exits.is_recovering:
         what += ", and it has been started again"
         remedy = f"this issue ends when the server keeps running; see {log}"
+    elif exits.cannot_start:
+        remedy = f"run `nova0 restart --hard {row.uuid}`, which prints the cause, or `nova0 stop {row.uuid}`"
     elif exits.is_restarting:
         remedy = f"nova0 restarts it automatically; see {log} and fix the cause, or run `nova0 stop {row.uuid}`"
     elif row.vm_state in (VmState.ERROR, VmState.PAUSED):
@@ -69,6 +71,6 @@ def _issue(row: InstanceRow, exits: Exits) -> Issue:
         one_line(what),
         remedy,
         row.uuid,
-        key="restarting" if exits.is_restarting else "down",
+        key="cannot start" if exits.cannot_start else "restarting" if exits.is_restarting else "down",
         title=one_line(f"Server {row.name} {effect}: {exits.failure}"),
     )

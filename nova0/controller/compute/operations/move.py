@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any, ClassVar, TypeVar
 
 import msgspec
@@ -9,6 +10,7 @@ from msgspec import field
 from msgspec.structs import replace
 
 from nova0.controller.compute import migrations, server_snapshots
+from nova0.controller.compute.hosts import exits
 from nova0.controller.compute.operations import duplicates
 from nova0.controller.compute.operations.boot import CLAIM_TRIES
 from nova0.controller.compute.operations.replacement import Replacement, ReplacementState
@@ -23,10 +25,11 @@ from nova0.controller.network import facade as networks
 from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.request import Request
 from nova0.controller.servers import preconditions
-from nova0.mesh.errors import FileIncomplete
+from nova0.mesh.errors import FileIncomplete, MeshError
 from nova0.objects.errors import NoValidHost
 from nova0.objects.flavor import Flavor
 from nova0.objects.instance import storage_of
+from nova0.rpcapi.compute import ComputeAPI
 
 SNAPSHOTS_SERVICE_VERSION = 6  # Release 0.2.0 reports 5, and cannot receive snapshots.
 
@@ -191,6 +194,19 @@ class Move(Replacement[MoveStateT]):
         except (HostSilent, FileIncomplete) as error:
             return self.again(error)
         return Done(commit=self.transferred)
+
+    def define(self) -> Done:
+        done = super().define()
+        if not self.runs and self.source not in (None, "", self.target):
+            self._pass_on_failure()
+        return done
+
+    def _pass_on_failure(self) -> None:
+        """Give the target the failure of a server that is off, whose health issue would otherwise end."""
+        for row, reported in self.context.store.read(exits.reported):
+            if row.uuid == self.uuid and reported.failure:
+                with suppress(MeshError):  # An older host does not follow failures, and a lost one fails the move.
+                    self.context.bus.stub(ComputeAPI, self.target).keep_failure(self.uuid, reported)
 
     def transferred(self) -> None:
         """In the transaction that ends `transfer`."""

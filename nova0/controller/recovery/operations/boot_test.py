@@ -64,7 +64,7 @@ class BootTest(CopyWorkflow[BootTestState]):
             return f"the server was not running normally when it was saved, and its copy does not start: {where}"
         if step:
             cause = "the guest did not start" if step == "start" else "the host could not restore the disks"
-            self.state.outcome = Outcome("failed", f"{cause}: {where}")
+            self.state.outcome = Outcome("failed", f"{cause}: `nova0 operation list --all` shows the host's error")
         return f"the copy could not be restored and started: {where}"
 
     def _rejecting_step(self) -> str:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import stat
+from contextlib import suppress
 from pathlib import Path
 
 MOST_BYTES = 4 * 1024 * 1024
@@ -24,6 +25,12 @@ def tail(path: Path, most_bytes: int) -> bytes:
             return log.read(most_bytes)
     except OSError:
         return b""
+
+
+def append(path: Path, data: bytes) -> None:
+    """Add a note to an existing log, unless the disk is full."""
+    with suppress(OSError), os.fdopen(_open(path, os.O_WRONLY | os.O_APPEND), "ab") as log:
+        log.write(data)
 
 
 def trim(path: Path) -> bool:

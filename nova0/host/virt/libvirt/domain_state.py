@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
-from nova0.host.virt.libvirt import guest_xml
+from nova0.host.virt.libvirt import console_log, guest_xml
 from nova0.host.virt.libvirt.library import libvirt
 from nova0.objects.states import PowerState
 
@@ -22,8 +23,9 @@ POWER = {
 }
 STOPPED = (5, 6)  # states in which a domain has no process
 LAST_BYTES = 16384  # of a console, in which a kernel's last words are
+RESTARTED = b"\r\nnova0: the server is started again after a kernel panic\r\n"
 _PANIC = re.compile(r"Kernel panic - not syncing: ([^\r\n]{1,200})")
-_WATCHDOG = "the guest's watchdog expired: check the console with `nova0 log SERVER`, then reboot the server"
+_WATCHDOG = "the guest's watchdog expired: check the console with `nova0 log {uuid}`, then reboot the server"
 _FAILED = "QEMU exited unexpectedly or was killed: see the host's libvirtd log, then start the server again"
 
 
@@ -39,26 +41,39 @@ def reason(domain: Any, state: int, why: int, console: Callable[[], bytes]) -> t
         if why == libvirt.VIR_DOMAIN_PAUSED_IOERROR:
             return _io_error(domain)
         if why == libvirt.VIR_DOMAIN_PAUSED_WATCHDOG:
-            return _WATCHDOG, False
-        return (_panic(console()) if why == libvirt.VIR_DOMAIN_PAUSED_CRASHED else ""), False
+            return _WATCHDOG.format(uuid=domain.UUIDString()), False
+        return (_panic(domain, console()) if why == libvirt.VIR_DOMAIN_PAUSED_CRASHED else ""), False
     if state == libvirt.VIR_DOMAIN_CRASHED:
-        return _panic(console()), False
+        return _panic(domain, console()), False
     if state == libvirt.VIR_DOMAIN_SHUTOFF and why == libvirt.VIR_DOMAIN_SHUTOFF_CRASHED:
-        console_text = console()  # libvirt says the same of a QEMU that was killed
-        return (_panic(console_text) if _PANIC.search(console_text.decode(errors="replace")) else _FAILED), False
+        console_text = console().rpartition(RESTARTED)[2]  # libvirt says the same of a QEMU that was killed
+        return (
+            _panic(domain, console_text) if _PANIC.search(console_text.decode(errors="replace")) else _FAILED
+        ), False
     return (_FAILED if state == libvirt.VIR_DOMAIN_SHUTOFF and why == libvirt.VIR_DOMAIN_SHUTOFF_FAILED else ""), False
 
 
-def failure(reason: str) -> str:
+def failure(reason: str, uuid: str) -> str:
     """Return the failure of a guest that `reason` has explained with something other than a disk error."""
-    others = {"": "", _FAILED: "QEMU exited unexpectedly or was killed", _WATCHDOG: "its watchdog expired"}
+    others = {
+        "": "",
+        _FAILED: "QEMU exited unexpectedly or was killed",
+        _WATCHDOG.format(uuid=uuid): "its watchdog expired",
+    }
     return others.get(reason, "its kernel panicked")
 
 
-def _panic(console: bytes) -> str:
+def note_start(log: Path) -> None:
+    """Separate the panic of an earlier boot from the next one, whose QEMU may be killed instead."""
+    if _PANIC.search(console_log.tail(log, LAST_BYTES).rpartition(RESTARTED)[2].decode(errors="replace")):
+        console_log.append(log, RESTARTED)
+
+
+def _panic(domain: Any, console: bytes) -> str:
     reasons = _PANIC.findall(console.decode(errors="replace"))
     words = f" ({reasons[-1].strip()})" if reasons else ""
-    return f"the guest's kernel panicked{words}: check the console with `nova0 log SERVER`, then start the server again"
+    advice = f"check the console with `nova0 log {domain.UUIDString()}`, then start the server again"
+    return f"the guest's kernel panicked{words}: {advice}"
 
 
 def _io_error(domain: Any) -> tuple[str, bool]:

@@ -60,7 +60,7 @@ from nova0.host.virt.libvirt.domain.monitor import DomainMonitor
 from nova0.host.virt.libvirt.domain.snapshots import InternalSnapshots
 from nova0.host.virt.libvirt.domain.volumes import DomainVolumes
 from nova0.host.virt.libvirt.domain_driver import DomainDriver
-from nova0.host.virt.libvirt.domain_state import STOPPED
+from nova0.host.virt.libvirt.domain_state import STOPPED, note_start
 from nova0.host.virt.libvirt.events import Events
 from nova0.host.virt.libvirt.library import libvirt
 from nova0.host.virt.libvirt.migration.peer_to_peer import PeerToPeer
@@ -291,6 +291,7 @@ class LibvirtDriver(DomainDriver):
     def start(self, uuid: str) -> None:
         def work(domain: Any) -> None:
             assignment.check_start(domain, self.cluster_id, self._pci)
+            note_start(self._screen(domain, uuid).with_name(guest_xml.CONSOLE_LOG))
             power.start(domain)
             ownership.close_socket(self._screen(domain, uuid))
             with suppress(libvirt.libvirtError):  # The periodic check tries again, and reports a failure.

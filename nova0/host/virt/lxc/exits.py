@@ -36,7 +36,13 @@ def read(guest: Guest, is_application: bool) -> Exits | None:
     if is_stopping or (guest.monitor and guest.recovered_at == int(restarts)):
         failure = ""
     is_restarting = bool(failure and guest.monitor and int(restarts))
-    return Exits(restarts=int(restarts), last_status=status, failure=failure, is_restarting=is_restarting)
+    return Exits(
+        restarts=int(restarts),
+        last_status=status,
+        failure=failure,
+        is_restarting=is_restarting,
+        cannot_start=bool(failure) and words.startswith("did not start") and status == NOT_STARTED,
+    )
 
 
 def _outcome(words: str, subject: str) -> tuple[int, str]:

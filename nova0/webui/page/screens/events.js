@@ -14,6 +14,9 @@ const SAME = {
   python: ['print(cloud.session.get(cloud.compute.get_endpoint().split("/v2")[0] + "/nova0/v1/activity").json())'],
 };
 const LIMIT = 500;
+const DETAIL_LENGTH = 80; // The tooltip has the whole text.
+
+const shortened = (text) => (text.length > DETAIL_LENGTH ? `${text.slice(0, DETAIL_LENGTH)}…` : text);
 
 const subjectOf = (one) => [one.subject_kind, one.subject || one.subject_id].filter(Boolean).join(" ");
 
@@ -30,7 +33,7 @@ function Activity() {
     { title: t("Actor"), isBelow: true, cell: actorOf },
     may("admin") && { title: t("Project"), class: "wide", cell: (one) => one.project },
     { title: t("Result"), cell: (one) => html`<${Badge} tone=${resultOf(one)[1]}>${resultOf(one)[0]}<//>` },
-    { title: t("Details"), class: "prose", isBelow: true, cell: (one) => one.detail && html`<span title=${one.detail}>${one.detail}</span>` },
+    { title: t("Details"), class: "prose", isBelow: true, cell: (one) => one.detail && html`<span title=${one.detail}>${shortened(one.detail)}</span>` },
   ];
   return loaded(state, (rows) => html`<${Table} label=${t("Activity")} columns=${columns} rows=${rows} keywords=${(one) => [one.action, one.request, one.request_id]}
     empty=${{ icon: "events", title: t("Nothing yet."), text: t("Every change appears here, with its actor and its result.") }} />`);

@@ -58,7 +58,7 @@ def found(domain: Any, cluster_id: str, instances: Path) -> Found | None:
         reason=reason,
         disk_error=disk_error,
         no_space=no_space,
-        exits=Exits(failure="" if disk_error else domain_state.failure(reason)),
+        exits=Exits(failure="" if disk_error else domain_state.failure(reason, domain.UUIDString())),
     )
 
 

@@ -117,7 +117,7 @@ export function Server({ id, words: [tab = "", ...words] }) {
     const actions = html`${first.map(([label, run, tone]) => html`<button key=${label} class=${tone} onClick=${run}>${label}</button>`)}
       <${Menu} label=${t("More")} items=${more} />`;
     return html`<${Screen} title=${server.name} beside=${html`<${Status} server=${server} exits=${exits} />`} actions=${actions} same=${same}>
-      ${server.fault ? html`<p class="problem">${server.fault.message}</p>` : html`<${LastFailure} id=${id} />`}
+      ${server.fault ? html`<p class="problem">${server.fault.message}</p>` : !exits?.failure && html`<${LastFailure} id=${id} />`}
       ${troubles.filter((one) => one.server === id).map((one) => html`<p class="problem">${one.what}: ${one.remedy}</p>`)}
       ${exits?.failure && isIdleIn(server, "SHUTOFF") && may("member") && html`<p>
         <button onClick=${attempt(() => nova0.delete(`/servers/${id}/failure`))}>${t("Dismiss the failure")}</button></p>`}
