@@ -93,7 +93,7 @@ def test_a_dead_host_is_one_message_that_survives_a_crash_of_the_controller(lab,
         webhook.answer(503)
         second.kill()
         wait_until(lambda: smtp.messages() and destination(first, "email")["sent_at"] and webhook.requests())
-        assert "lab2: the host is down, with 3 servers" in smtp.messages()[0]["Subject"]
+        assert smtp.messages()[0]["Subject"].startswith("Host lab2 is down, with 3 servers")
         assert cloud.get("nova0", "/health-issues")["health_issues"][0]["since"]
         assert "the host is down, with 3 servers and 0 volumes (since " in first.run("doctor", "--fake").stdout
         wait_until(lambda: "Alerts do not reach the destination webhook" in smtp.messages()[-1]["Subject"])

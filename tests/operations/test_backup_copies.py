@@ -176,7 +176,7 @@ def test_one_disk_becomes_a_new_volume(world, backups):
         restored(world, backups, "disk_as_volume", "server", server, "vdx", "x")
     with pytest.raises(Failure, match="printable"):
         restored(world, backups, "disk_as_volume", "server", server, "vda", "a\nb")
-    with pytest.raises(Failure, match=r"is a container.*nova0 export --from"):
+    with pytest.raises(Failure, match=r"is a container.*nova0 export SERVER --from"):
         client_copies.of_disk(manifest, replace(manifest.servers[server], disk_format="root-tar"), "vda", "x")
 
 

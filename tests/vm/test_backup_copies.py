@@ -79,7 +79,7 @@ def test_copies_have_the_saved_data_beside_their_originals(lab):
 
 def test_one_disk_returns_as_a_volume_from_which_a_file_is_fetched(lab):
     restore = ("restore", str(lab.backups), "--device", "vda", "--as", "old-root", "--server")
-    assert "nova0 export --from" in lab.refusal("lab1", *restore, "box")
+    assert "nova0 export SERVER --from" in lab.refusal("lab1", *restore, "box")
     lab.do(*restore, "vm")
     lab.do("volume", "attach", "old-root", "vm")
     mount = "while [ ! -b /dev/vdb ]; do usleep 100000; done; mount -t ext4 /dev/vdb /mnt"
