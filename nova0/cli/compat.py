@@ -19,7 +19,7 @@ _UNCONFIRMED_TABLES = frozenset(
     instance_action_event instance_fault instance_metadata instance_tags keypair lease migration network network_agent
     network_tags operation outbox past_instance port port_binding port_security_groups port_tags project project_tags
     quota revoked_token role role_assignment security_group security_group_rule security_group_tags server_group
-    server_group_members start_permission subnet subnet_tags user volume_service kept_copy
+    server_group_members start_permission subnet subnet_tags user volume_service kept_copy activity
     """.split()  # noqa: SIM905
 )
 _SEEDED_ROWS = {"default_security_group_rule": 4}  # Every new database has these rows.
