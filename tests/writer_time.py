@@ -12,7 +12,8 @@ from collections import Counter
 from functools import partial
 
 from nova0.controller.db import read_budget
-from nova0.controller.db.store import Store
+from nova0.controller.db.activity.recording import Recording
+from nova0.controller.db.store import Store, around_write
 from tests.slowness import slowness
 
 MAX_CPU_S = 1.0
@@ -54,7 +55,26 @@ def _work_s():
 
 
 def _marking_write(store, closure):
-    return _write(store, _OfRequest(closure) if read_budget.for_current_request() else closure)
+    if not read_budget.for_current_request():
+        return _write(store, closure)
+    wrap = around_write.get() or (lambda closure: closure)  # The mark must be outside the activity log's wrapper.
+    token = around_write.set(lambda closure: _OfRequest(wrap(closure)))
+    try:
+        return _write(store, closure)
+    finally:
+        around_write.reset(token)
+
+
+def closure_of(job):
+    """Return the function that was given to the store, without the mark and the activity log's wrapper."""
+    function = job.function
+    while isinstance(function, partial):
+        if isinstance(getattr(function.func, "__self__", None), Recording):
+            return function.args[0]
+        if not isinstance(function, _OfRequest):
+            break
+        function = function.func
+    return function
 
 
 def _measured_run(store, job):
@@ -64,7 +84,7 @@ def _measured_run(store, job):
     _run(store, job)
     used_s, limit_s = _work_s() - began, MAX_CPU_S + IMPORT_ALLOWANCE_S * max(0, len(sys.modules) - modules)
     if used_s > limit_s and used_s > limit_s * slowness():
-        violations.append(f"{job.function.func!r} used {used_s:.2f} s of CPU time")
+        violations.append(f"{closure_of(job)!r} used {used_s:.2f} s of CPU time")
         if _report_file:
             with open(_report_file, "a") as file:
                 print(violations.pop(), file=file)

@@ -21,6 +21,7 @@ from nova0.controller.db.network_tables import NetworkRow
 from nova0.controller.health import issues, machines
 from nova0.controller.network.service import networks
 from nova0.system.tasks import note_failure
+from tests import writer_time
 from tests.waiting import wait_until
 
 
@@ -87,6 +88,14 @@ def test_a_failure_after_a_commit_corrects_the_result_without_quoting_the_error(
     assert cloud.demo.delete(f"/network/v2.0/networks/{compute.network_id}").status_code == 500
     wait_until(lambda: listed(cloud.demo)[0]["result"] == "failed")
     assert since(cloud.demo, start, ["action", "result", "detail"]) == [("network.delete", "failed", "RuntimeError")]
+
+
+def test_a_recorded_request_is_still_under_the_limit_of_the_writers_time(cloud, monkeypatch):
+    monkeypatch.setattr(writer_time, "MAX_CPU_S", 0)
+    monkeypatch.setattr(writer_time, "IMPORT_ALLOWANCE_S", 0)
+    monkeypatch.setattr(writer_time, "violations", found := [])
+    make_network(cloud.demo, "measured")
+    assert "<function create" in found.pop()
 
 
 def test_members_see_neither_administration_nor_secrets(cloud, compute):

@@ -307,7 +307,7 @@ def test_the_parent_records_what_it_forwards_and_the_cell_has_the_outcome(tree):
     def last(http, count):
         return [(one["action"], one["result"]) for one in ok(http.get(f"/nova0/v1/activity?limit={count}"))["activity"]]
 
-    id = tree.boot("west", name="logged")
+    id = tree.boot("west", name="logged", networks="none")
     ok(tree.act(id, "os-stop"), 202)
     tree.wait(id, "SHUTOFF")
     ok(tree.top.demo.post("/cells/west/network/v2.0/networks", {"network": {"name": "far"}}), 201)

@@ -14,7 +14,7 @@ from tests.operations.test_crash_matrix import crash_everywhere
 from tests.operations.world import CONTROLLER
 from tests.waiting import wait_until
 
-MAX_STATEMENTS = 92
+MAX_STATEMENTS = 95  # Three of them are for the record in the activity log.
 BOOT_MODULES = ("compute.service.servers", "conductor.engine", "conductor.execution", "operations.boot", "permission")
 
 
@@ -39,8 +39,7 @@ def test_a_boot_takes_five_commits_one_call_and_a_bounded_number_of_statements(w
     run, reads, writes, calls = world.store._run, {}, [], watch_calls(world)
 
     def counted(job):
-        function = job.function.func if isinstance(job.function, writer_time._OfRequest) else job.function
-        before, module = DATABASE.statements, function.__module__
+        before, module = DATABASE.statements, writer_time.closure_of(job).__module__
         run(job)
         if module.endswith(BOOT_MODULES) and "after" in job.tags:
             writes.append(DATABASE.statements - before)
