@@ -47,7 +47,7 @@ class Pool(msgspec.Struct, frozen=True, kw_only=True):
     extends_online: bool = False
     shared: Word = ""  # the same on all hosts that name one Ceph pool or iSCSI portal
     trouble: Line = ""  # why it takes nothing now, with the remedy
-    on_state_disk: bool | None = None  # It shares the file system of the state directory. Older hosts do not tell.
+    on_state_disk: bool | None = None  # It shares the file system of the state directory. Older hosts omit this.
     # A Ceph pool can be unreachable, down, degraded, full or nearly_full. A newer host may report other words.
     states: Annotated[tuple[Word, ...], Meta(max_length=16)] = ()
 

@@ -70,9 +70,6 @@ class Tasks:
             elif is_conclusive:
                 task.first_failure = None
 
-    def problems(self) -> list[str]:
-        return list(self.problems_by_key().values())
-
     def problems_by_key(self) -> dict[str, str]:
         """Return one sentence for each task that needs an administrator, and forget the tasks that have finished."""
         found, now = {}, time.monotonic()

@@ -54,7 +54,7 @@ def test_an_expired_server_whose_stop_keeps_failing_is_reported(world, option, m
         with watched.run("expiry"):
             world.conductor.end_expired_servers()
         world.wait_idle()
-        return watched.problems()
+        return list(watched.problems_by_key().values())
 
     monkeypatch.setattr(tasks, "FAILING_AFTER_S", 0)
     watched, server = tasks.Tasks(), world.boot()
@@ -74,7 +74,7 @@ def test_a_stale_guest_that_cannot_be_removed_is_reported(world, option, monkeyp
         patch.setattr(removals, "still_unassigned", lambda *_: SimpleNamespace(generation=1, reason="deleted"))
         option("fail", {"remove": "*"}, "fake")
         controller.removals.ask("lab1", [SimpleNamespace(uuid=server)])
-        [problem] = wait_until(controller.bus.tasks.problems)
+        [problem] = wait_until(controller.bus.tasks.problems_by_key).values()
     option("fail", {}, "fake")
     assert '"clean up the compute agent of lab1" keeps failing' in problem and "simulated failure" in problem
 
@@ -87,7 +87,7 @@ def test_a_full_disk_does_not_stop_the_cleanup_of_a_host(world, monkeypatch):
     monkeypatch.setattr(removals.Removals, "_remove", fail)
     controller.removals.ask("lab1", [SimpleNamespace(uuid="any")])
     controller.removals._pool.join()
-    assert controller.bus.tasks.problems() == []
+    assert controller.bus.tasks.problems_by_key() == {}
 
 
 @pytest.mark.covers("S282")

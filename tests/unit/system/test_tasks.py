@@ -38,6 +38,9 @@ class Node(Tasks):
                 raise error
         return self.problems()
 
+    def problems(self):
+        return list(self.problems_by_key().values())
+
 
 @pytest.fixture
 def node(monkeypatch):
