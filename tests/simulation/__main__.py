@@ -16,6 +16,7 @@ from collections import Counter
 from functools import partial
 from pathlib import Path
 
+from tests.simulation import reach
 from tests.simulation.system import leaks, setup
 from tests.simulation.system.kernel import KERNEL, Failed
 
@@ -48,7 +49,7 @@ def simulate(args, scenario, seed, root):
             file.write(trace)
     figures = {"simulated s": KERNEL.now, "skipped s": KERNEL.skipped_s, "CPU s": cpu_s()}
     digest = hashlib.sha256(trace.encode(errors="backslashreplace")).hexdigest()[:16]
-    return {"failure": failure, "digest": digest, "counts": {**KERNEL.counts, **figures}}
+    return {"failure": failure, "digest": digest, "counts": {**KERNEL.counts, **figures}, "reach": reach.COUNTS}
 
 
 def trace_file(args, seed):
@@ -76,7 +77,7 @@ def start(args, scenario, seed, scratch):
 def finish(args, seed, status, scratch):
     """Print the result of a seed, and return it."""
     shutil.rmtree(root := scratch / f"{seed:010d}")
-    crash = {"failure": f"the simulation has crashed with the status {status}", "digest": "-", "counts": {}}
+    crash = {"failure": f"the simulation has crashed with the status {status}", "digest": "-"}
     result = json.loads(path.read_text()) if (path := root.with_suffix(".json")).exists() else crash
     if result["failure"]:
         choice = f" --case {args.case}" if args.case else ""
@@ -109,6 +110,9 @@ def parse():
     parser.add_argument("--jobs", type=int, default=1, metavar="N", help="run this many seeds at once (default: 1)")
     parser.add_argument("--trace", action="store_true", help="also save the traces of the seeds that pass")
     parser.add_argument("--output", type=Path, default=TOP / "build/simulation", metavar="DIR", help="for the traces")
+    parser.add_argument("--first-failure", action="store_true", help="start no seed after one has failed")
+    parser.add_argument("--reach", action="store_true", help="fail if the seeds miss a part that unreached.toml omits")
+    parser.add_argument("--functions", action="store_true", help="also list the functions that no seed has called")
     return parser.parse_args()
 
 
@@ -119,6 +123,8 @@ def main():
     scratch = Path(tempfile.mkdtemp(prefix="nova0-sim-", dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None))
     running, results, waiting = {}, {}, list(args.seed)
     try:
+        if args.functions:
+            reach.count_functions()
         setup.prepare(lambda: runpy.run_path(str(TOP / "tests/additions/service/sitecustomize.py")))
         from nova0.host.notes.feature import Notes
 
@@ -127,6 +133,7 @@ def main():
         Notes._apply = lambda _: None  # The sample service's daemon is a real process, which a simulation cannot have.
         if not (scenario := vars(cases).get(args.case) if args.case else unattended.main):
             sys.exit(f"simulate: tests/simulation/cases.py has no function {args.case}")
+        reach.install()
         warm_up()
         while waiting or running:
             if waiting and len(running) < max(args.jobs, 1):
@@ -136,18 +143,27 @@ def main():
                 pid, status = posix.wait()
                 seed = running.pop(pid)
                 results[seed] = finish(args, seed, status, scratch)
+                if args.first_failure and results[seed]["failure"]:
+                    waiting.clear()
     finally:
         for pid in running:
             posix.kill(pid, signal.SIGKILL)
             posix.waitpid(pid, 0)
         shutil.rmtree(scratch)
-    return summarize(results)
+    return summarize(args, results)
 
 
-def summarize(results):
-    totals, failed = Counter(), [seed for seed in sorted(results) if results[seed]["failure"]]
+def summarize(args, results):
+    totals, reached, failed = Counter(), Counter(), [seed for seed in sorted(results) if results[seed]["failure"]]
     for result in results.values():
-        totals.update(result["counts"])
+        totals.update(result.get("counts", {}))
+        reached.update(result.get("reach", {}))
+    missed = []
+    if len(args.seed) > 1 or args.reach or args.functions:
+        lines, missed = reach.report(reached, args.functions)
+        print(*lines, sep="\n")
+    if missed := args.reach and missed:
+        print(f"NOT REACHED, and not in tests/simulation/unreached.toml: {', '.join(missed)}")
     print(", ".join(f"{name}: {count:.0f}" for name, count in sorted(totals.items())))
     speed = totals["simulated s"] / (totals["CPU s"] or 1)
     print(
@@ -155,8 +171,10 @@ def summarize(results):
     )
     digests = [results[seed]["digest"] for seed in sorted(results)]
     print(hashlib.sha256(" ".join(digests).encode()).hexdigest()[:16] if digests[1:] else digests[0])
-    return int(bool(failed))
+    return int(bool(failed or missed))
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    code = main()
+    sys.stdout.flush()
+    _exit(code)  # The finalizers of the patched modules would print tracebacks.

@@ -19,6 +19,8 @@ from nova0.host.virt.fake import FakeDriver
 from nova0.objects.states import PowerState
 from nova0.replica import store_copy
 from tests.contract.lab import Lab
+from tests.simulation import conductor
+from tests.simulation.drivers import Drivers
 from tests.simulation.system import loop
 from tests.simulation.system.files import HYPERVISOR_FILE
 from tests.simulation.system.kernel import KERNEL
@@ -34,7 +36,7 @@ class Webhook:
     """Receives the alerts. `open` has the issues that have begun and not ended."""
 
     def __init__(self):
-        self.began, self.open = [], {}
+        self.began, self.open, self.status = [], {}, "200 OK"
         self._server = WSGIServer(("127.0.0.1", 0), self._receive, log=None)
         self._server.start()
         self.url = f"http://127.0.0.1:{self._server.server_port}/"
@@ -44,13 +46,15 @@ class Webhook:
 
     def _receive(self, environ, start_response):
         message = json.loads(environ["wsgi.input"].read())
-        KERNEL.note(f"alert: {message['text']}")
+        KERNEL.note(f"alert ({self.status}): {message['text']}")
+        start_response(self.status, [])
+        if self.status != "200 OK":
+            return []
         KERNEL.counts["alerts"] += 1
         self.began += message["began"]
         self.open |= {one["id"]: one for one in message["began"]}
         for one in message["ended"]:
             self.open.pop(one["id"], None)
-        start_response("200 OK", [])
         return []
 
 
@@ -67,6 +71,9 @@ class Cloud(Lab):
         self.pet, self._numbers = "", itertools.count(4)  # Nobody touches the server `pet`.
         self.agents = {}  # It has the latest ComputeHost of each machine.
         self.request_begins = Event()  # A workload sets it.
+        self.conductor, self.drivers = conductor.observe(), Drivers()
+        self.causes, self.had_wrong_clock = set(), False  # The names are those of the faults since the cloud was at rest.
+        self.disturbed = set()  # The guests of these servers have failed since then.
         self._watch_agents()
         self._watch_guests()
         self._watch_copies()
@@ -133,6 +140,22 @@ class Cloud(Lab):
     def guests(self, machine):
         path = machine.state / HYPERVISOR_FILE
         return json.loads(path.read_text()) if path.exists() else {}
+
+    def pools(self):
+        return {one.name: self.agents[one.name].volumes.drivers["fake"] for one in self.hosts if one.name in self.agents}
+
+    def in_guest(self, server, act):
+        """Let a running guest do something by itself. `act` gets the driver, in the process of the guest's host."""
+        for machine in self.hosts:
+            if process := self.process(machine, "host"):
+                self.disturbed.add(server)
+                process.loop.run_callback(gevent.spawn, self._act_in_guest, machine, server, act)
+
+    def _act_in_guest(self, machine, server, act):
+        driver = self.agents[machine.name].guests.driver
+        if (guest := driver.find(server)) and guest.power_state == PowerState.RUNNING:
+            KERNEL.note(f"FAULT the guest {server} fails")
+            act(driver)
 
     def process(self, machine, name):
         return next((one for one in KERNEL.processes.values() if one.name == f"{machine.name}/{name}"), None)
@@ -208,10 +231,9 @@ class Cloud(Lab):
 
         ComputeHost.open = opened
 
-    def _is_closed(self, volume, machine):
+    def is_closed(self, volume, machine):
         """Return whether a volume has no export for a machine. An unreachable guest keeps such a dead disk at first."""
-        pools = [self.agents[one.name].volumes.drivers["fake"] for one in self.hosts if one.name in self.agents]
-        copies = [pool.volumes[volume] for pool in pools if volume in pool.volumes]
+        copies = [pool.volumes[volume] for pool in self.pools().values() if volume in pool.volumes]
         return bool(copies) and all(export.host != machine.name for one in copies for export in one.exports)
 
     def _watch_guests(self):
@@ -224,7 +246,7 @@ class Cloud(Lab):
             for machine in self.hosts:
                 for uuid, guest in self.guests(machine).items():
                     is_running = guest["power"] in ON and guest["migration"] != "held"
-                    volumes = (one for one in guest["volumes"].values() if not self._is_closed(one, machine))
+                    volumes = (one for one in guest["volumes"].values() if not self.is_closed(one, machine))
                     for used in {uuid, *volumes} if is_running else ():
                         if (other := users.setdefault(used, (machine.name, uuid))) != (machine.name, uuid):
                             KERNEL.fail(f"{used} is in use twice: by {other} and by {machine.name, uuid}")

@@ -12,7 +12,7 @@ from nova0.system import crashpoints
 from tests.operations import checker
 from tests.operations.cases import CASES, OPTIONS, ready_for
 from tests.simulation.cloud import Cloud
-from tests.simulation.servers import Servers
+from tests.simulation.servers import Administrator
 from tests.simulation.system.kernel import KERNEL
 from tests.waiting import wait_until
 
@@ -21,7 +21,7 @@ MOMENTS = ("begun", "done", "committed")
 HOST_POINTS = ("mesh.intent.written", "mesh.answer.before", "mesh.answer.after")
 
 
-class Crashes(Servers):
+class Crashes(Administrator):
     """Servers begin on lab2. `fails` names a method at which the fake driver fails for new servers."""
 
     pause_s, timeout_s, fails = 0.1, 600.0, ""

@@ -106,10 +106,28 @@ def clock_error(machine, error_s):
 
 
 def wrong_clock(cloud, machine, rng):
+    cloud.had_wrong_clock = True
     return clock_error(machine, rng.choice(CLOCK_ERRORS_S))
 
 
+@contextmanager
+def broken_driver(cloud, machine, rng):
+    """Let every call of a hypervisor and of a volume pool fail."""
+    cloud.drivers.broken[machine.name] += 1
+    yield
+    cloud.drivers.broken[machine.name] -= 1
+
+
+@contextmanager
+def failing_destination(cloud, machine, rng):
+    cloud.webhook.status = rng.choice(("400 Bad Request", "429 Too Many Requests", "503 Service Unavailable"))
+    yield
+    cloud.webhook.status = "200 OK"
+
+
 TRANSIENT = (
+    broken_driver,
+    failing_destination,
     kill,
     crash,
     crash,

@@ -118,6 +118,9 @@ class Services:
             if inventory[kind] != len(ours):
                 yield f"{kind}: the inventory counts {inventory[kind]}, but {ours} are listed"
 
+    def settled(self):
+        """Do nothing, because `complaints` has all rules of this workload."""
+
     def purge(self, storm):
         """Purge the project during a storm. If that fails, a second purge must remove everything."""
         cloud = self.cloud

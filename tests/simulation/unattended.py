@@ -1,14 +1,15 @@
 """Runs a workload beside random faults, and then checks that the cloud recovers and has raised the right alerts."""
 
+import logging
 import random
 import time
-from collections import Counter
-from contextlib import suppress
+from contextlib import contextmanager, nullcontext, suppress
 
 import gevent
 from gevent.event import Event
 
-from tests.simulation import faults, recoveries
+from nova0.alerting.tracker import QUIET_S as FLAPPING_S
+from tests.simulation import causes, faults, recoveries, traps
 from tests.simulation.cloud import Cloud
 from tests.simulation.servers import Servers
 from tests.simulation.services import FAILURES, Services
@@ -17,19 +18,21 @@ from tests.simulation.system.setup import RECORDER
 from tests.waiting import wait_until
 
 CLIENTS, ROUNDS = 2, 3
-RECOVERY_S = 1200  # The cloud must be in the desired state this long after the last fault.
+RECOVERY_S = 330  # The cloud must be in the desired state this long after the last fault.
 ALERT_S = 300  # A failure that lasts this long must have caused an alert.
 QUIET_S = 90  # A healthy cloud is watched for this long, which is twice the longest delay of an alert.
+PHASE_S = 30  # The users work for this long in a phase.
 FAULT_DURATIONS_S = (0.1, 1, 3, 10, 30, 60)
 WEIGHTS = ((12, 1, 5), (1, 0, 6))  # A seed uses one of these ratios of storms, blackouts and recoveries.
 MAX_DRIFT = 0.001
-# After these faults, an issue may stay until an operator does what it says.
-OPERATOR_CHECKS = {"wrong_clock": "retention"}
+# An issue of these checks stays until a person does what it says.
+OWNER_CHECKS = ("servers", "backup_plans", "cloud_backups")
 
 
-class Run:
+class Run(logging.Handler):
     def __init__(self, seed):
-        self.rng, self.kind, self.used = random.Random(seed), (Services, Servers)[seed % 2], Counter()
+        super().__init__()
+        self.rng, self.kind = random.Random(seed), Servers if seed % 4 else Services
         self.cloud = Cloud(**Servers.options(self.rng) if self.kind is Servers else {})
 
     def run(self):
@@ -38,25 +41,52 @@ class Run:
         for machine in cloud.machines:
             KERNEL.computer(machine.name).drift(1 + rng.uniform(-MAX_DRIFT, MAX_DRIFT))
         self.workload = self.kind(cloud, rng)
-        cloud.pet = self.create_pet()
-        is_healthy, done = rng.random() < 0.05, Event()
-        weights = rng.choice(WEIGHTS)
-        clients = [gevent.spawn(self.work, done) for _ in range(CLIENTS)]
-        for _ in range(ROUNDS):
-            gevent.sleep(QUIET_S / ROUNDS if is_healthy else rng.uniform(1, 10))
-            if not is_healthy:
-                rng.choices((self.storm, self.blackout, self.recovery), weights)[0]()
-                self.sign_in_again()
-        done.set()
-        gevent.joinall(clients)
+        cloud.pet, cloud.drivers.max_delay_s = self.create_pet(), rng.choice((0, 0.2, 2))
+        logging.getLogger("nova0").addHandler(self)
+        (self.run_lab if self.kind is Servers else self.run_services)()
+        self.wait_for_alerts(must_end=True)
+
+    def run_lab(self):
+        """Let phases with one kind of fault follow each other, so that each failure has few possible causes."""
+        rng = self.rng
+        phases = [self.calm, self.nights, self.storms, *map(self.trapped, rng.sample(traps.ALL, 3))]
+        for phase in (self.calm, *rng.sample(phases, len(phases)), *[self.recovery] * rng.randint(0, 2)):
+            KERNEL.note(f"PHASE {phase.__name__}")
+            with self.working():
+                phase()
+            self.settle()
+        if rng.random() < 0.3:
+            self.lasting_failure(*rng.choice(faults.lasting(self.cloud)))
+            self.settle()
+        self.cloud.pet = ""
+        self.workload.delete_everything()
+        self.settle()
+        wait_until(lambda: not self.unexplained_issues(()), self.cloud.issues, RECOVERY_S, 15)
+
+    def run_services(self):
+        cloud, rng = self.cloud, self.rng
+        is_healthy, weights = rng.random() < 0.05, rng.choice(WEIGHTS)
+        with self.working():
+            for _ in range(ROUNDS):
+                gevent.sleep(QUIET_S / ROUNDS if is_healthy else rng.uniform(1, 10))
+                if not is_healthy:
+                    rng.choices((self.storm, self.blackout, self.recovery), weights)[0]()
+                    self.sign_in_again()
         self.settle()
         assert not (is_healthy and cloud.webhook.began), f"a healthy cloud has sent alerts: {cloud.webhook.began}"
-        if rng.random() < 0.15:
+        if rng.random() < 0.3:
             self.lasting_failure(*rng.choice(faults.lasting(cloud)))
-            self.settle()
-        elif rng.random() < 0.3 and self.kind is Services:
+        elif rng.random() < 0.5:
             self.workload.purge(self.storm)
-            self.settle()
+        self.settle()
+
+    def emit(self, record):
+        """Fail at the log line of a repair that no fault explains."""
+        if not causes.explains_log(known := self.cloud.causes | self.guest_causes(), text := record.getMessage()):
+            KERNEL.fail(f"an audit has repaired what {sorted(known)} cannot explain: {text}")
+
+    def guest_causes(self):
+        return {"guest_failures"} if self.cloud.disturbed else set()
 
     def sign_in_again(self):
         """A wrong clock and a later restart may end all tokens early, which is the safe choice."""
@@ -65,35 +95,52 @@ class Run:
             with suppress(*FAILURES):
                 return [one.sign_in() for one in (self.cloud.admin, self.workload.tenant)]
 
-        if self.used["wrong_clock"]:
+        if self.cloud.had_wrong_clock or KERNEL.skipped_s:
             wait_until(has_signed_in, "a sign-in", RECOVERY_S, 2)
 
-    def work(self, done):
+    @staticmethod
+    def checked(function, *arguments):
         try:
-            while not done.is_set():
-                self.workload.step()
+            function(*arguments)
         except Exception:
             KERNEL.fail_with_traceback()
+
+    @contextmanager
+    def working(self):
+        def work():
+            while not done.is_set():
+                self.may_work.wait()
+                self.workload.step()
+
+        done, self.may_work = Event(), Event()
+        self.may_work.set()
+        clients = [gevent.spawn(self.checked, work) for _ in range(CLIENTS)]
+        yield
+        done.set()
+        self.may_work.set()
+        gevent.joinall(clients)
 
     def create_pet(self):
         """Create a server that nobody touches again, with a volume on the other host."""
         admin, (first, second) = self.cloud.admin, self.rng.sample(self.cloud.hosts, 2)
         volume = admin.create("volumes")
-        pool = admin.call("GET", f"/volume/v3/volumes/{volume}")["volume"]["os-vol-host-attr:host"]
+        path = f"/volume/v3/volumes/{volume}"
+        pool = admin.call("PUT", path, {"volume": {"name": "pet"}}) and admin.call("GET", path)["volume"]
         mapping = [{"uuid": volume, "source_type": "volume", "destination_type": "volume", "boot_index": -1}]
-        host = (second if pool.startswith(first.name) else first).name
+        host = (second if pool["os-vol-host-attr:host"].startswith(first.name) else first).name
         body = {"name": "pet", "imageRef": admin.need("images"), "flavorRef": "42", "networks": "none", "host": host}
-        id = admin.call("POST", "/v2.1/servers", {"server": body | {"block_device_mapping_v2": mapping}})["server"][
-            "id"
-        ]
-        wait_until(lambda: self.cloud.status_of(id) == "ACTIVE", "the first server is active", interval_s=0.2)
+        made = admin.call("POST", "/v2.1/servers", {"server": body | {"block_device_mapping_v2": mapping}})["server"]
+        wait_until(lambda: self.cloud.status_of(made["id"]) == "ACTIVE", "the first server is active", interval_s=0.2)
         self.cloud.wait_for_copy()
-        return id
+        return made["id"]
+
+    def note_fault(self, name):
+        self.cloud.causes.add(name)
+        KERNEL.counts[f"fault: {name}"] += 1
 
     def apply(self, fault, machine, meanwhile):
         KERNEL.note(f"FAULT {fault.__name__} begins on {machine.name}")
-        self.used[fault.__name__] += 1
-        KERNEL.counts[f"fault: {fault.__name__}"] += 1
+        self.note_fault(fault.__name__)
         with fault(self.cloud, machine, self.rng):
             meanwhile()
             KERNEL.note(f"FAULT {fault.__name__} ends on {machine.name}")
@@ -105,6 +152,37 @@ class Run:
             self.apply(fault, machine, lambda: gevent.sleep(duration_s))
 
         gevent.joinall([gevent.spawn(one, *entry) for entry in plan], raise_error=True)
+
+    def calm(self):
+        gevent.sleep(PHASE_S)
+
+    def trapped(self, trap):
+        def phase():
+            self.note_fault(trap.__name__)
+            with trap(self):
+                gevent.sleep(1.5 * PHASE_S)
+                self.may_work.clear()
+
+        phase.__name__ = trap.__name__
+        return phase
+
+    def nights(self):
+        """Skip some days, on each of which the plans and the periodic tasks run, sometimes beside a fault."""
+        for _ in range(self.rng.randint(2, 3)):
+            self.may_work.clear()
+            wait_until(lambda: not self.cloud.operations(), self.cloud.operations, RECOVERY_S, 2)
+            trap = self.rng.choice(traps.ALL) if self.rng.random() < 0.3 else None
+            if trap:
+                self.note_fault(trap.__name__)
+            with trap(self) if trap else nullcontext():
+                self.cloud.skip(self.rng.choice((1, 1, 1, 8)) * faults.DAY_S)
+            self.sign_in_again()
+            self.may_work.set()
+            gevent.sleep(PHASE_S / 4)
+
+    def storms(self):
+        for _ in range(2):
+            (self.blackout if self.rng.random() < 0.05 else self.storm)()
 
     def storm(self):
         """Let up to three different faults overlap."""
@@ -121,7 +199,7 @@ class Run:
         action = self.rng.choice(recoveries.ALL)
         wait_until(self.cloud.is_connected, "all machines are connected", RECOVERY_S, 2)
         KERNEL.note(f"FAULT {action.__name__} begins")
-        KERNEL.counts[f"fault: {action.__name__}"] += 1
+        self.note_fault(action.__name__)
         action(self.cloud, self.rng)
 
     def lasting_failure(self, fault, machine):
@@ -129,41 +207,56 @@ class Run:
 
         def is_reported():
             names = (machine.name, "controller") if machine is self.cloud.controller else (machine.name,)
-            new = [one for one in webhook.began[before:] if one["check"] not in OPERATOR_CHECKS.values()]
+            new = [one for one in webhook.began[before:] if one["check"] not in (*OWNER_CHECKS, "retention")]
             return any(name in f"{one['host']} {one['what']}" for one in new for name in names)
 
-        def is_quiet():
-            return all(one["check"] in OPERATOR_CHECKS.values() for one in webhook.open.values())
-
-        wait_until(is_quiet, lambda: f"the end of {webhook.open}", RECOVERY_S, 5)
+        self.wait_for_alerts(must_end=True)
         before, what = len(webhook.began), f"an alert about {fault.__name__} on {machine.name}"
         self.apply(fault, machine, lambda: wait_until(is_reported, what, ALERT_S, 1))
 
+    def wait_for_alerts(self, must_end):
+        """Wait until each health issue has its alert. With `must_end`, all other alerts must have ended too."""
+
+        def differences():
+            issues = {(one["host"], one["server"]) for one in self.cloud.issues()}
+            alerts = {(one["host"], one["server"]): one["what"] for one in self.cloud.webhook.open.values()}
+            unended = [f"the end of {what}" for key, what in alerts.items() if must_end and key not in issues]
+            return unended + [f"an alert about {key}" for key in sorted(issues - alerts.keys())]
+
+        wait_until(lambda: not differences(), differences, FLAPPING_S + ALERT_S, 30)
+
     def settle(self):
         self.sign_in_again()
-        deadline, pause_s = time.monotonic() + RECOVERY_S, 2
+        deadline, pause_s = time.monotonic() + RECOVERY_S, 1
         while found := self.complaints():
             KERNEL.note(f"not yet settled: {found}"[:600])
-            assert time.monotonic() < deadline, f"the cloud has not recovered within {RECOVERY_S} s:\n" + "\n".join(
-                found
-            )
+            lines = "\n".join(found)
+            assert time.monotonic() < deadline, f"the cloud has not recovered within {RECOVERY_S} s:\n{lines}"
             gevent.sleep(pause_s := min(pause_s * 1.5, 120))
         assert not RECORDER.tracebacks, RECORDER.tracebacks[0]
+        self.workload.settled()
+        self.cloud.causes &= causes.RECOVERIES
+        self.cloud.disturbed.clear()
 
     def complaints(self):
         """Return what differs from the desired state, except what a health issue has told the operator."""
-        if operations := self.cloud.operations():
+        jobs = self.cloud.sql("SELECT kind, stage FROM backup_job WHERE finished_at IS NULL")
+        if operations := self.cloud.operations() + jobs:
             return [f"an operation has not ended: {one}" for one in operations]
         try:
-            found, issues = list(self.workload.complaints()), self.cloud.issues()
-            if (status := self.cloud.status_of(self.cloud.pet)) != "ACTIVE":
+            found, issues = list(self.workload.complaints()), self.unexplained_issues(OWNER_CHECKS)
+            if self.cloud.pet and (status := self.cloud.status_of(self.cloud.pet)) != "ACTIVE":
                 found.append(f"the server {self.cloud.pet}, which nobody has touched, is {status}")
         except (*FAILURES, FileNotFoundError) as error:
             return [f"the cloud cannot be read: {error}"]
         found += [f"{one} does not see {other}" for one, other in self.cloud.broken_links()]
-        allowed = {check for fault, check in OPERATOR_CHECKS.items() if self.used[fault]}
-        alerted = {one["what"] for one in self.cloud.webhook.open.values() if one["check"] in allowed}
-        return found + [f"a health issue has stayed: {one}" for one in issues if one["what"] not in alerted]
+        return found + [f"a health issue has stayed: {one}" for one in issues]
+
+    def unexplained_issues(self, allowed):
+        """Return the health issues, except those of the allowed checks whose alerts have arrived."""
+        allowed = (*allowed, *["retention"] * self.cloud.had_wrong_clock)
+        alerted = {(one["host"], one["server"]) for one in self.cloud.webhook.open.values() if one["check"] in allowed}
+        return [one for one in self.cloud.issues() if (one["host"], one["server"]) not in alerted]
 
 
 def main(seed):

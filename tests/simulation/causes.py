@@ -1,0 +1,43 @@
+"""Says which faults can explain a failed operation, or a repair by an audit."""
+
+import re
+
+from tests.simulation.drivers import INJECTED
+
+CRASHES = {"kill", "crash", "crash_points"}
+OUTAGES = {"power_cut", "freeze", "isolation", "partition", "slow_link", "bad_network", "outages"}
+DRIVERS = {"broken_driver", "failing_drivers"}
+RECOVERIES = {"restore", "promote", "evacuate", "replace_host", "rotate_keys"}
+ALL = {*CRASHES, *OUTAGES, *DRIVERS, *RECOVERIES, "full_disk", "wrong_clock", "interruptions", "guest_failures"}
+LEAVE_GUESTS_ALONE = {"failing_drivers", "failing_destination", "wrong_clock"}
+
+# Users cause these failures themselves: they ask for too much, or at the wrong moment.
+CONFLICTS = (
+    "superseded by",
+    "was cancelled|the migration was aborted",
+    "No valid host was found",
+    r"Cannot '\S+' instance \S+ while",
+)
+FAILURES = {
+    INJECTED: DRIVERS,
+    "": OUTAGES | RECOVERIES | {"full_disk"},
+}
+REPAIRS = {
+    "allocation audit": set(),
+    "is marked as deleted but is still assigned": set(),
+    "has a newer state on|guests that are not in the database": RECOVERIES,
+    "but that host has no such guest": RECOVERIES,
+    "the database no longer places|removed \\d+ guests of servers|removing the abandoned copy": ALL,
+    "runs on \\S+ though it should be stopped": ALL,
+    "server \\S+ stopped on |was paused unexpectedly": ALL,
+}
+
+
+def explains_failure(causes, text):
+    patterns = [*CONFLICTS, *(pattern for pattern, faults in FAILURES.items() if faults & causes)]
+    return any(re.search(pattern, text) for pattern in patterns)
+
+
+def explains_log(causes, text):
+    """Return False for the log line of a repair that none of the causes makes necessary."""
+    return all(faults & causes for pattern, faults in REPAIRS.items() if re.search(pattern, text))

@@ -1,0 +1,137 @@
+"""Faults that wait for an operation to reach a step. Each is a context manager for a run.
+
+A fault at a random time would mostly hit the common and the slow steps. A trap prefers those that it has not hit yet.
+"""
+
+import os
+import signal
+from collections import Counter
+from contextlib import contextmanager
+
+import gevent
+from gevent.pool import Group
+
+from nova0.host.virt.fake import NO_SPACE
+from tests.simulation import actions, faults, reach
+from tests.simulation.system.kernel import KERNEL
+
+OUTAGES_S = (2, 15, 40, 150)
+_hits = Counter()
+
+
+def _is_chosen(*key, chance):
+    if is_chosen := KERNEL.rng.random() < chance / (1 + _hits[key]) ** 2:
+        _hits[key] += 1
+    return is_chosen
+
+
+@contextmanager
+def _calling(callbacks, function):
+    callbacks.append(function)
+    yield
+    callbacks.remove(function)
+
+
+@contextmanager
+def _at_steps(run, name, chance, act):
+    """Call `act` in the test's process with the row of a chosen operation, whose step then waits for a moment."""
+    test, group = KERNEL.current, Group()
+
+    def before_step(operation):
+        row = operation.row
+        if not group and _is_chosen(name, row.kind, chance=chance / len(operation.steps)):
+            KERNEL.note(f"FAULT {name} at {row.kind}.{operation.step} of {row.subject}")
+            test.loop.run_callback(group.spawn, run.checked, act, row)
+            gevent.sleep(0.1)
+
+    with _calling(run.cloud.conductor.before_step, before_step):
+        yield
+    gevent.sleep(0.1)
+    group.join()
+
+
+def crash_points(run):
+    def passes(name):
+        group = reach.point_group(name)
+        if _is_chosen("crash", group, chance=0.03 if name.startswith("mesh.") else 0.06 if group != name else 0.3):
+            KERNEL.note(f"FAULT crash at {name}")
+            reach.COUNTS[f"crash at {group}"] += 1
+            os.kill(os.getpid(), signal.SIGKILL)
+
+    return _calling(reach.ON_CRASH_POINT, passes)
+
+
+@contextmanager
+def failing_drivers(run):
+    """Let one call of a driver fail in some operations, so that their rollbacks work."""
+    drivers, hit = run.cloud.drivers, set()
+
+    def before_step(operation):
+        row = operation.row
+        drivers.fails_once.discard(row.subject)
+        if row.uuid not in hit and _is_chosen("driver", row.kind, operation.step, chance=0.5):
+            drivers.fails_once.add(row.subject)
+            armed[row.uuid] = row.subject
+
+    def after_run(operation, *_):
+        if (subject := armed.pop(operation.row.uuid, None)) and subject not in drivers.fails_once:
+            hit.add(operation.row.uuid)
+        drivers.fails_once.discard(subject)
+
+    armed, conductor = {}, run.cloud.conductor
+    with (
+        _calling(conductor.before_step, before_step),
+        _calling(conductor.after_step, after_run),
+        _calling(conductor.after_run, after_run),
+    ):
+        yield
+    drivers.fails_once.clear()
+
+
+def outages(run):
+    """Take a host away from an operation, often for longer than the operation waits."""
+
+    def act(row):
+        cloud, rng = run.cloud, run.rng
+        query = "SELECT host FROM instance WHERE uuid = ? UNION SELECT host FROM volume WHERE id = ?"
+        own = [one for one in cloud.hosts if (one.name,) in cloud.sql(query, row.subject, row.subject)]
+        machine = rng.choice([one for one in own * 3 + cloud.hosts if one is not cloud.controller])
+        fault = rng.choice((faults.isolation, faults.freeze, faults.power_cut))
+        run.apply(fault, machine, lambda: gevent.sleep(rng.choice(OUTAGES_S)))
+
+    return _at_steps(run, "outage", 0.5, act)
+
+
+def interruptions(run):
+    """Delete or reboot the subject of an operation, or cancel it."""
+
+    def act(row):
+        lab = run.workload
+        if row.subject == run.cloud.pet:
+            return
+        if row.subject_kind == "server":
+            function = run.rng.choice((actions.force_delete, actions.CASES["hard-reboot"].ask))
+            lab.perform(function, row.subject, name="interruption")
+        elif row.subject_kind == "volume":
+            lab.kept.release(row.subject)
+            lab.perform(type(lab).delete_volume, row.subject, name="interruption")
+        else:
+            actions.cancel(lab, row.uuid)
+
+    return _at_steps(run, "interruption", 0.6, act)
+
+
+def guest_failures(run):
+    """Let a guest crash, exit or run out of space during an operation."""
+
+    def act(row):
+        id = row.subject
+        if row.subject_kind == "server" and id != run.cloud.pet:
+            events = (("crash",), ("exit_program", 0), ("exit_program", 1), ("starve", NO_SPACE))
+            method, *arguments = run.rng.choice(events)
+            run.cloud.in_guest(id, lambda driver: getattr(driver, method)(id, *arguments))
+
+    return _at_steps(run, "guest failure", 0.6, act)
+
+
+ALL = (crash_points, crash_points, failing_drivers, failing_drivers, outages, interruptions, guest_failures)
