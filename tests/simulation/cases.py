@@ -18,6 +18,7 @@ from tests.faults import writers
 from tests.simulation import crashes, decade, faults, recoveries, unattended
 from tests.simulation.cloud import Cloud
 from tests.simulation.faults import DAY_S
+from tests.simulation.power_cuts import synchronized_writes, unsynchronized_writes  # noqa: F401
 from tests.simulation.system import leaks, loop
 from tests.simulation.system.kernel import KERNEL
 from tests.simulation.system.setup import RECORDER

@@ -52,6 +52,11 @@ def test_a_leak_fails_the_simulation_with_a_trace_and_a_command(tmp_path, case):
     assert "has leaked into the simulation" in (tmp_path / f"{case}-1.log").read_text()
 
 
+@pytest.mark.parametrize("case", ["unsynchronized_writes", "synchronized_writes"])
+def test_a_power_cut_loses_only_what_was_not_synchronized(tmp_path, case):
+    assert "1 passed" in simulate(tmp_path, "--case", case)
+
+
 @pytest.mark.parametrize("case", REGRESSIONS)
 def test_a_bug_that_a_seed_has_found_stays_fixed(tmp_path, case):
     assert "1 passed" in simulate(tmp_path, "--case", case)

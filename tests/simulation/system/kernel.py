@@ -11,6 +11,8 @@ from pathlib import Path
 
 import greenlet
 
+from tests.simulation.system.disk import Disk
+
 EPOCH = 2366841600.0  # 2045-01-01 is far enough from today to tell a real timestamp from a simulated one.
 CLIENT = "client"  # The test runs on this computer.
 TURN_S = 2e-5, 2e-4  # Each turn of a process takes a time in this range.
@@ -30,6 +32,7 @@ class Computer:
         self.rate, self.offset_s, self.delay_s = 1.0, 0.0, 0.0  # The delay applies to each of its messages.
         self.boots, self.suspended_s, self._uptime_s, self._since = 0, 0.0, 0.0, 0.0
         self.root = KERNEL.root / "computers" / name  # It replaces /proc, /sys, /run and nova0's part of /etc.
+        self.disk = Disk(KERNEL, self.root / "proc/unsynchronized")
         self.power_on()
 
     def monotonic(self):
@@ -78,6 +81,7 @@ class Computer:
         KERNEL.network_changed()
         for process in [one for one in KERNEL.processes.values() if one.computer is self]:
             process.end(-signal.SIGKILL)
+        self.disk.lose()
 
 
 class Kernel:
@@ -119,6 +123,7 @@ class Kernel:
         self.skipped_s += seconds
         for computer in self.computers.values():
             computer.suspended_s += seconds * computer.rate
+            computer.disk.sync_until(self.now)
 
     def reaches(self, one, other):
         return one.is_on and other.is_on and frozenset((one.name, other.name)) not in self.partitions

@@ -61,7 +61,7 @@ def prepare(add_services):
 
 def run(root, seed, main):
     """Call `main` in the first simulated process, with all files below `root`. Raise Failed if it fails."""
-    from tests.simulation.system import entropy, files, leaks, network, programs, sockets
+    from tests.simulation.system import entropy, files, leaks, network, programs, sockets, writes
     from tests.simulation.system.process import Process
 
     def checked():
@@ -81,7 +81,7 @@ def run(root, seed, main):
     computer = KERNEL.computer(CLIENT)
     test = Process("test", computer, checked, arguments=["test"], environment=environment, directory=root, stdio=stdio)
     KERNEL.enter(test)
-    for part in (files, network, programs, sockets):
+    for part in (files, writes, network, programs, sockets):
         part.install()
     logging.getLogger("nova0").addHandler(RECORDER)
     leaks.guard()
