@@ -56,7 +56,7 @@ class Files:
         atomic_file.write(self.root / "copy.json", msgspec.json.encode(record))
 
     def forget(self) -> None:
-        (self.root / "copy.json").unlink(missing_ok=True)
+        atomic_file.remove(self.root / "copy.json")
 
     def current(self, record: Record) -> Path:
         return self.root / f"store.{record.file}"

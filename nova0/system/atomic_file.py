@@ -14,7 +14,7 @@ import posix
 import shutil
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 TYPE_CHECKING = False  # The supervisor imports this module, and `typing` would add to its memory.
@@ -93,6 +93,13 @@ def move_directory(source: Path, target: Path) -> None:
     """Rename a directory within its file system, and make the new name durable. Raise OSError."""
     source.rename(target)
     sync_folder(target.parent)
+
+
+def remove(path: Path) -> None:
+    """Remove a file if it exists, so that a power cut does not bring it back. Raise OSError."""
+    with suppress(FileNotFoundError):
+        path.unlink()
+        sync_folder(path.parent)
 
 
 def write_all(descriptor: int, body: bytes) -> None:

@@ -18,7 +18,11 @@ from tests.faults import writers
 from tests.simulation import crashes, decade, faults, recoveries, unattended
 from tests.simulation.cloud import Cloud
 from tests.simulation.faults import DAY_S
-from tests.simulation.power_cuts import synchronized_writes, unsynchronized_writes  # noqa: F401
+from tests.simulation.power_cuts import (  # noqa: F401
+    power_cut_after_removing_a_standby,
+    synchronized_writes,
+    unsynchronized_writes,
+)
 from tests.simulation.system import leaks, loop
 from tests.simulation.system.kernel import KERNEL
 from tests.simulation.system.setup import RECORDER

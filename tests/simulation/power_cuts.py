@@ -10,7 +10,10 @@ import gevent
 from gevent.event import Event
 
 from nova0.controller.db.backends import factory
+from nova0.controller.replication import standby
+from nova0.replica import store_copy
 from nova0.system import atomic_file
+from tests.simulation.cloud import Cloud
 from tests.simulation.system.kernel import KERNEL
 from tests.simulation.system.process import Process
 from tests.waiting import wait_until
@@ -129,3 +132,18 @@ def synchronized_writes():
     ):
         assert (found := outcomes(write, contents)) == {expected}, found
     assert (found := outcomes(commit(), schema_version)) == {2}, found
+
+
+def power_cut_after_removing_a_standby():
+    """A power cut brought back a standby that the operator had just removed."""
+    (cloud := Cloud()).start()
+    for _ in range(3):
+        cloud.controller.run("standby", "rm")
+        for machine in (cloud.controller, cloud.standby):
+            cloud.power_off(machine)
+        assert not (cloud.controller.state / standby.FILE).exists(), "the controller has a standby again"
+        assert store_copy.Files(cloud.standby.state).read() is None, "the host is a standby again"
+        for machine in (cloud.controller, cloud.standby):
+            cloud.power_on(machine)
+        wait_until(cloud.is_connected)
+        cloud.add_standby(cloud.standby)

@@ -110,7 +110,7 @@ class Sender:
             raise BadArguments("this cloud has no standby")
         self.stop()
         target, self._target = self._target, None
-        (self._state_dir / FILE).unlink(missing_ok=True)
+        atomic_file.remove(self._state_dir / FILE)
         try:
             self._node.stub(ReplicaAPI, target.host).discard()
         except MeshError as error:

@@ -130,9 +130,8 @@ def _lock(file, operation):
             if operation & fcntl.LOCK_NB:
                 raise
             gevent.sleep(0.01)
-    if (name := writes.absolute(descriptor)).endswith(
-        ".held"
-    ):  # The command line looks for these among a process's files.
+    name = writes.absolute(descriptor)
+    if name.endswith(".held"):  # The command line looks for these among a process's files.
         with suppress(FileExistsError):
             os.symlink(name, KERNEL.current.proc / "fd" / str(descriptor))
 
