@@ -15,7 +15,7 @@ def mutant_tests() -> dict[str, list[str]]:
     found = {}
     for path in sorted(REPO.glob("tests/mutants/*.toml")):
         for mutant in tomllib.loads(path.read_text()).values():
-            found.setdefault(mutant["file"], []).extend(mutant["tests"])
+            found.setdefault(mutant["file"], []).extend(mutant.get("tests", ()))
     return found
 
 
