@@ -1,6 +1,8 @@
 """The activity log has each change and each unattended run once, with its actor and its real result."""
 
+import re
 import time
+from pathlib import Path
 
 import boto3
 import pytest
@@ -134,6 +136,15 @@ def test_the_aws_apis_record_resources_but_not_objects(cloud, compute):
     expected = [("ec2.CreateVpc", ""), ("ec2.DeleteVpc", vpc_id)]
     expected += [("bucket.create", "photos"), ("bucket.versioning.update", "photos")]
     assert since(cloud.demo, start) == [(*one, "demo", "done") for one in expected]
+
+
+def test_each_prefix_of_the_recording_matches_a_task(cloud):
+    sources = "".join(path.read_text() for path in Path(recording.__file__).parents[2].rglob("*.py"))
+    names = re.findall(r'tasks\.run\(f?"([^"]+)"', sources)
+    parts = cloud.conductor, *cloud.conductor.topic_parts
+    names += [f"{cloud.conductor.topic}.{name}" for part in parts for name in type(part).timers()]
+    prefixes = *recording._FOLLOWING_TASKS, *recording._CAUSES
+    assert [prefix for prefix in prefixes if not any(name.startswith(prefix) for name in names)] == []
 
 
 def test_unattended_runs_are_recorded_and_idle_ones_are_not(cloud, compute):
