@@ -7,14 +7,13 @@ from __future__ import annotations
 
 import argparse
 import os
-import subprocess
 import sys
 import tempfile
 import time
 from pathlib import Path
 
-from cloud import ROOT, SETTLED_S, cloud
-from history import SERVERS, Rows, written
+from cloud import SETTLED_S
+from history import SERVERS, Rows, add_alert_destination, crowded_pair, written
 from reports import measured, save_report
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
@@ -23,7 +22,6 @@ from nova0.controller.compute.metrics import SAVE_INTERVAL_S
 from nova0.host.image import tiny
 from tests import alert_receivers, oci
 from tests.ports import free_port
-from tests.upgrade.releases import Environment, Release
 from tests.vm.hosts import Switch, run
 from tests.vm.mixed_lab import MixedLab
 
@@ -32,28 +30,13 @@ PANIC = "(while kill -0 $PPID; do sleep 0.1; done; echo c >/proc/sysrq-trigger) 
 
 
 def idle() -> Rows:
-    commit = subprocess.check_output(["git", "-C", ROOT, "rev-parse", "--verify", BASELINE], text=True).strip()
-    with tempfile.TemporaryDirectory(prefix="nova0-bench-") as folder:
-        environments = (
-            Environment(Path(folder, "new"), None),
-            Environment(Path(folder, "old"), Release("0.4.0", commit)),
-        )
-        commands = [[str(one.python), "-P", "-m", "nova0.cli.main"] for one in environments]
-        with (
-            cloud("--fake", port=PORTS[0], command=commands[0]) as new,
-            cloud("--fake", port=PORTS[1], command=commands[1]) as old,
-        ):
-            for one in (new, old):
-                one.crowd(SERVERS)
-                body = {"alert_destination": {"url": f"http://127.0.0.1:{free_port()}/"}}
-                headers = {"X-Auth-Token": one.admin_token}
-                one.session.post(
-                    f"{one.url}/nova0/v1/alert-destinations", json=body, headers=headers
-                ).raise_for_status()
-            time.sleep(SETTLED_S)
-            before = written(new), written(old)
-            time.sleep(SAVE_INTERVAL_S)
-            ours, theirs = written(new) - before[0], written(old) - before[1]
+    with crowded_pair(BASELINE, PORTS) as (new, old):
+        for one in (new, old):
+            add_alert_destination(one, f"http://127.0.0.1:{free_port()}/")
+        time.sleep(SETTLED_S)
+        before = written(new), written(old)
+        time.sleep(SAVE_INTERVAL_S)
+        ours, theirs = written(new) - before[0], written(old) - before[1]
     result = f"{ours / theirs:.2f} ({ours >> 10} KiB against {theirs >> 10} in 15 minutes)"
     yield f"bytes that an idle cloud with {SERVERS} servers writes, relative to release 0.4.0", result, "1.1"
 

@@ -15,6 +15,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from statistics import median
 
@@ -58,36 +59,44 @@ def written(one: Cloud) -> int:
     return sum(int(re.findall(r"^write_bytes: (\d+)", text, re.MULTILINE)[0]) for text in texts)
 
 
-def idle(args: argparse.Namespace) -> Rows:
-    commit = subprocess.check_output(["git", "-C", ROOT, "rev-parse", "--verify", args.against], text=True).strip()
-    baseline = Release(commit[:8], commit)
+@contextmanager
+def crowded_pair(baseline: str, ports: tuple[int, int]) -> Iterator[tuple[Cloud, Cloud]]:
+    """Yield a cloud of this code and one of the commit `baseline`, each with SERVERS servers."""
+    commit = subprocess.check_output(["git", "-C", ROOT, "rev-parse", "--verify", baseline], text=True).strip()
     with tempfile.TemporaryDirectory(prefix="nova0-bench-") as folder:
-        environments = Environment(Path(folder, "new"), None), Environment(Path(folder, "old"), baseline)
+        release = Release(commit[:8], commit)
+        environments = Environment(Path(folder, "new"), None), Environment(Path(folder, "old"), release)
         commands = [[str(one.python), "-P", "-m", "nova0.cli.main"] for one in environments]
         for command in commands:  # A process that compiles its modules keeps more memory.
-            with cloud("--fake", port=PORTS[0], command=command) as first:
+            with cloud("--fake", port=ports[0], command=command) as first:
                 first.crowd(1)
         with (
-            cloud("--fake", port=PORTS[0], command=commands[0]) as new,
-            cloud("--fake", port=PORTS[1], command=commands[1]) as old,
+            cloud("--fake", port=ports[0], command=commands[0]) as new,
+            cloud("--fake", port=ports[1], command=commands[1]) as old,
         ):
             for one in (new, old):
                 one.crowd(SERVERS)
-            destination = {"alert_destination": {"url": f"mailto://127.0.0.1:{free_port()}?from=cloud@example.org"}}
-            headers = {"X-Auth-Token": new.admin_token}
-            new.session.post(
-                f"{new.url}/nova0/v1/alert-destinations", json=destination, headers=headers
-            ).raise_for_status()
-            time.sleep(SETTLED_S)
-            before = written(new)
-            time.sleep(SAVE_INTERVAL_S)
-            per_hour = (written(new) - before) * 3600 / SAVE_INTERVAL_S / 2**20
-            if len(list(new.state.glob("history/servers/*"))) != SERVERS:
-                raise SystemExit("bench: the history of some servers was not written")
-            ours, theirs = (sum(map(one.pss_mib, PROCESSES)) for one in (new, old))
+            yield new, old
+
+
+def add_alert_destination(one: Cloud, url: str) -> None:
+    body, headers = {"alert_destination": {"url": url}}, {"X-Auth-Token": one.admin_token}
+    one.session.post(f"{one.url}/nova0/v1/alert-destinations", json=body, headers=headers).raise_for_status()
+
+
+def idle(args: argparse.Namespace) -> Rows:
+    with crowded_pair(args.against, PORTS) as (new, old):
+        add_alert_destination(new, f"mailto://127.0.0.1:{free_port()}?from=cloud@example.org")
+        time.sleep(SETTLED_S)
+        before = written(new)
+        time.sleep(SAVE_INTERVAL_S)
+        per_hour = (written(new) - before) * 3600 / SAVE_INTERVAL_S / 2**20
+        if len(list(new.state.glob("history/servers/*"))) != SERVERS:
+            raise SystemExit("bench: the history of some servers was not written")
+        ours, theirs = (sum(map(one.pss_mib, PROCESSES)) for one in (new, old))
     yield f"writes of an idle cloud with {SERVERS} servers", f"{per_hour:.1f} MiB an hour", "20 MiB an hour"
     memory = f"{ours - theirs:+.1f} MiB ({ours:.1f} against {theirs:.1f})"
-    yield f"memory of its controller and host (PSS), compared with {baseline.name}", memory, "+5 MiB"
+    yield f"memory of its controller and host (PSS), compared with {args.against}", memory, "+5 MiB"
 
 
 def sampling(args: argparse.Namespace) -> Rows:
