@@ -19,6 +19,7 @@ from tests.simulation import crashes, decade, faults, recoveries, unattended
 from tests.simulation.cloud import Cloud
 from tests.simulation.faults import DAY_S
 from tests.simulation.power_cuts import (  # noqa: F401
+    power_cut_after_removing_a_copy,
     power_cut_after_removing_a_standby,
     synchronized_writes,
     unsynchronized_writes,

@@ -10,6 +10,7 @@ import gevent
 from gevent.event import Event
 
 from nova0.controller.db.backends import factory
+from nova0.controller.image import storage
 from nova0.controller.replication import standby
 from nova0.replica import store_copy
 from nova0.system import atomic_file
@@ -132,6 +133,21 @@ def synchronized_writes():
     ):
         assert (found := outcomes(write, contents)) == {expected}, found
     assert (found := outcomes(commit(), schema_version)) == {2}, found
+
+
+def power_cut_after_removing_a_copy():
+    """A power cut brought back the temporary copy of an image or a backup, which nothing removed afterwards."""
+    for path_of, remove in (
+        (storage.fetched, storage.remove_fetched),
+        (storage.staged, storage.remove_staged),
+        (storage.path, storage.remove),
+    ):
+
+        def write(directory, path_of=path_of, remove=remove):
+            atomic_file.write(path_of(directory, "id"), "data")
+            remove(directory, "id")
+
+        assert (found := outcomes(write, lambda directory: names(storage.folder(directory)))) == {""}, found
 
 
 def power_cut_after_removing_a_standby():

@@ -97,6 +97,7 @@ def remove(state_dir: Path, image_id: str) -> None:
     _remove_data(state_dir, image_id)
     for left in folder(state_dir).glob(f"{glob.escape(image_id)}.*"):
         left.unlink(missing_ok=True)
+    _sync_removals(state_dir)
 
 
 def remove_bytes(state_dir: Path, image_id: str) -> None:
@@ -108,6 +109,13 @@ def remove_bytes(state_dir: Path, image_id: str) -> None:
 
 def remove_staged(state_dir: Path, image_id: str) -> None:
     pins.unlink(staged(state_dir, image_id), folder(state_dir))
+    _sync_removals(state_dir)
+
+
+def _sync_removals(state_dir: Path) -> None:
+    """Keep a power cut from bringing back a file after its operation has ended, because nothing would remove it."""
+    with suppress(FileNotFoundError):
+        atomic_file.sync_folder(folder(state_dir))
 
 
 def _remove_data(state_dir: Path, image_id: str) -> None:
@@ -134,6 +142,7 @@ def fetched(state_dir: Path, image_id: str) -> Path:
 def remove_fetched(state_dir: Path, image_id: str) -> None:
     for left in (fetched(state_dir, image_id), _part(state_dir, f"{image_id}.fetched")):
         left.unlink(missing_ok=True)
+    _sync_removals(state_dir)
 
 
 def send(state_dir: Path, image_id: str, start: int, stop: int) -> Iterator[bytes]:
