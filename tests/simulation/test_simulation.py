@@ -12,6 +12,8 @@ REGRESSIONS = (
     "promotion_of_a_replaced_controller",
     "abandoned_copy_of_a_disk",
     "promotion_during_a_boot",
+    "power_cut_after_removing_a_copy",
+    "power_cut_after_removing_a_standby",
     "promotion_after_an_alert",
     "promotion_after_a_missed_rotation",
     "new_server_before_an_adoption",
@@ -50,6 +52,11 @@ def test_a_leak_fails_the_simulation_with_a_trace_and_a_command(tmp_path, case):
     output = simulate(tmp_path, "--case", case, code=1)
     assert case.replace("_", " ") in output and f"replay: scripts/simulate --case {case} --seed 1" in output
     assert "has leaked into the simulation" in (tmp_path / f"{case}-1.log").read_text()
+
+
+@pytest.mark.parametrize("case", ["unsynchronized_writes", "synchronized_writes"])
+def test_a_power_cut_loses_only_what_was_not_synchronized(tmp_path, case):
+    assert "1 passed" in simulate(tmp_path, "--case", case)
 
 
 @pytest.mark.parametrize("case", REGRESSIONS)
