@@ -181,7 +181,10 @@ def detach_volume(lab, server, volume):
 
 @action(servers("active", f"{_FREE} IS NOT NULL", _ITS_DATA))
 def swap_volume(lab, server, volume):
-    return lab.swap_volume(server, volume, lab.sql(f"SELECT {_FREE}")[0][0])
+    [(new,)] = lab.sql(f"SELECT {_FREE}")
+    if lab.sql("SELECT 1 FROM volume_attachment WHERE volume_id = ? AND delete_on_termination", volume):
+        lab.kept.release(new)
+    return lab.swap_volume(server, volume, new)
 
 
 @action(servers(RESTING, "(SELECT count(*) FROM server_snapshot WHERE instance_uuid = i.uuid) < 2"), 2)
@@ -329,6 +332,12 @@ def snapshot_volume(lab, volume):
 def delete_volume_snapshot(lab, snapshot):
     lab.kept.release(snapshot)
     lab.send("DELETE", f"{VOLUMES}/snapshots/{snapshot}")
+
+
+@action("SELECT id FROM volume_snapshot WHERE status LIKE 'error%'", 3)
+def delete_failed_snapshot(lab, snapshot):
+    lab.kept.release(snapshot)
+    lab.send("POST", f"{VOLUMES}/snapshots/{snapshot}/action", {"os-force_delete": None})
 
 
 _NEWEST = "(SELECT id FROM volume_snapshot WHERE volume_id = volume.id AND NOT is_managed ORDER BY created_at DESC)"

@@ -14,12 +14,26 @@ LEAVE_GUESTS_ALONE = {"failing_drivers", "failing_destination", "wrong_clock"}
 # Users cause these failures themselves: they ask for too much, or at the wrong moment.
 CONFLICTS = (
     "superseded by",
-    "was cancelled|the migration was aborted",
+    "was cancelled|was aborted|was enabled again",
     "No valid host was found",
     r"Cannot '\S+' instance \S+ while",
+    "another request stopped it|was changed by another request|Nothing was changed$",
+    "is suspended, and cannot be notified",
+    "`nova0 restore PATH` was interrupted",  # A plan's test gives way to a request, and removes its files.
+)
+# These failures only follow from that of another operation, which must have its own explanation.
+CONSEQUENCES = (
+    "^drain: .* is not empty",
+    "^boot-test: the copy could not be restored",
+    "was deleted here at generation",
+    "^migrate-server: .* is incomplete",
+    "The server could not mirror the volume",
+    "see `openstack volume message list`",
 )
 FAILURES = {
-    INJECTED: DRIVERS,
+    f"{INJECTED}|The volume's back end failed": DRIVERS,
+    "no agent serves 'conductor'": CRASHES,
+    "is not running|the guest resumed before|there is no space for its disk|did not stay up|guest stopped on|blocked by a disk error": {"guest_failures"},
     "": OUTAGES | RECOVERIES | {"full_disk"},
 }
 REPAIRS = {
@@ -34,7 +48,7 @@ REPAIRS = {
 
 
 def explains_failure(causes, text):
-    patterns = [*CONFLICTS, *(pattern for pattern, faults in FAILURES.items() if faults & causes)]
+    patterns = [*CONFLICTS, *CONSEQUENCES, *(pattern for pattern, faults in FAILURES.items() if faults & causes)]
     return any(re.search(pattern, text) for pattern in patterns)
 
 

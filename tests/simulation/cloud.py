@@ -73,7 +73,6 @@ class Cloud(Lab):
         self.request_begins = Event()  # A workload sets it.
         self.conductor, self.drivers = conductor.observe(), Drivers()
         self.causes, self.had_wrong_clock = set(), False  # The names are those of the faults since the cloud was at rest.
-        self.disturbed = set()  # The guests of these servers have failed since then.
         self._watch_agents()
         self._watch_guests()
         self._watch_copies()
@@ -115,11 +114,12 @@ class Cloud(Lab):
     def sql(self, statement, *values, machine=None):
         """Keep one connection for as long as a controller runs, because a new one must parse the schema."""
         process = self.process(machine or self.controller, "controller")
-        if not process or not statement.startswith("SELECT"):
+        if not process or not statement.lstrip().startswith("SELECT"):
             return super().sql(statement, *values, machine=machine)
         if process not in self._readers:
             self._readers[process] = factory.connect((machine or self.controller).state / "store.sqlite", write=False)
             process.on_end.append(self._readers[process].close)
+            KERNEL.current.files.pop(self._readers[process].connection())  # It must outlive a host that asks first.
         return self._readers[process].rows(statement, values)
 
     @contextmanager
@@ -148,7 +148,7 @@ class Cloud(Lab):
         """Let a running guest do something by itself. `act` gets the driver, in the process of the guest's host."""
         for machine in self.hosts:
             if process := self.process(machine, "host"):
-                self.disturbed.add(server)
+                self.causes.add("guest_failures")
                 process.loop.run_callback(gevent.spawn, self._act_in_guest, machine, server, act)
 
     def _act_in_guest(self, machine, server, act):

@@ -20,6 +20,7 @@ def restore(cloud, rng):
     """Return the controller to a backup that is some seconds old."""
     place, moment = _back_up(cloud, rng)
     with cloud.rolling_back(moment):
+        _wait_for_restores(cloud)
         was_interrupted = _interrupt(cloud, cloud.controller, rng, "restore", place, "--yes")
         missing = cloud.controller.json("restore", place, "--yes")["missing_data"]
         if was_interrupted:
@@ -77,6 +78,7 @@ def replace_host(cloud, rng):
         cloud.given_up |= {id for (id,) in cloud.sql("SELECT id FROM vpn WHERE host = ?", old.name)}
         new = cloud.add_host()
         wait_until(lambda: not cloud.operations(), cloud.operations, TIMEOUT_S, 2)
+        _wait_for_restores(cloud)
         done = cloud.controller.run("restore", place, "--disks", code=None)
         KERNEL.note(done.stdout + done.stderr)
         for name in dict.fromkeys(re.findall(r"server (\S+) is still connected", done.stderr)):
@@ -125,6 +127,15 @@ def _back_up(cloud, rng):
     cloud.controller.run("backup", "--all", place, code=None)
     gevent.sleep(rng.uniform(1, 15))
     return place, moment
+
+
+def _wait_for_restores(cloud):
+    """Wait for the users' restores and the plan's tests, beside which `nova0 restore` refuses to run."""
+
+    def is_idle():
+        return not any(cloud.process(cloud.controller, name) for name in ("cli", "worker"))
+
+    wait_until(is_idle, "the other restores have ended", TIMEOUT_S, 1)
 
 
 def _lose_host(cloud):

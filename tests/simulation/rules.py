@@ -11,7 +11,8 @@ from tests.simulation.system.kernel import KERNEL
 
 # An operation of each kind ends in one of these states. Every other kind keeps the server's state.
 ENDS = {
-    **dict.fromkeys(("start", "unpause", "resume", "reboot", "unrescue", "unshelve", "restore"), ("active",)),
+    **dict.fromkeys(("start", "unpause", "resume", "reboot", "unrescue", "unshelve"), ("active",)),
+    "restore": ("active", "resized", "rescued", "shelved", "shelved_offloaded"),
     **dict.fromkeys(("boot", "confirm_resize", "revert_resize", "evacuate", "recover"), ("active", "stopped")),
     **dict.fromkeys(("resize", "migrate"), ("resized",)),
     "stop": ("stopped",),
@@ -26,11 +27,11 @@ ENDS = {
 STARTS_AGAIN = ("rebuild", "restore_snapshot", "restore_plan_backup", "restore_backup")
 _GOOD = "status IN ('available', 'restoring', 'backing-up')"
 _PLAN_COPIES = f"""
-    SELECT p.id, c.volume_id, p.rotation, c.id FROM backup_plan AS p JOIN (
-        SELECT id, volume_id, plan_id FROM volume_snapshot WHERE {_GOOD} AND NOT is_managed AND set_id IS NOT ''
+    SELECT p.id, c.volume_id, c.id FROM backup_plan AS p JOIN (
+        SELECT id, volume_id, plan_id FROM volume_snapshot WHERE {_GOOD} AND NOT is_managed
         UNION ALL SELECT id, volume_id, plan_id FROM volume_backup WHERE {_GOOD} AND NOT is_managed
     ) AS c ON c.plan_id = p.id
-    UNION ALL SELECT p.id, server.value, p.rotation, i.id FROM backup_plan AS p
+    UNION ALL SELECT p.id, server.value, i.id FROM backup_plan AS p
         JOIN image_properties AS type ON type.key = 'backup_type' AND type.value = p.period || '-' || substr(p.id, 1, 8)
         JOIN image_properties AS server ON server.owner = type.owner AND server.key = 'instance_uuid'
         JOIN image AS i ON i.id = type.owner AND i.status = 'active' AND i.deleted_at IS NULL
@@ -52,8 +53,9 @@ class Kept:
         self._until[id], self._parents[id] = KERNEL.true_time() + (for_s or float("inf")) - 5, parent
 
     def release(self, id, after_s=0):
-        if id in self._until:
-            self._until[id] = min(self._until[id], KERNEL.true_time() + after_s - 5)
+        for one in self._until:
+            if id in (one, self._parents[one]):
+                self._until[one] = min(self._until[one], KERNEL.true_time() + after_s - 5)
 
     def clear(self):
         self._until.clear()
@@ -62,7 +64,7 @@ class Kept:
         existing = {id for (id,) in self._lab.sql(_EXISTING)}
         for id, until in list(self._until.items()):
             is_late = until == float("inf") or not self._lab.cloud.had_wrong_clock
-            if id not in existing and KERNEL.true_time() < until and is_late and self._parents[id] in {"", *existing}:
+            if id not in existing and KERNEL.true_time() < until and is_late:
                 yield f"{id} is gone, although nobody has asked for that"
             elif id not in existing:
                 del self._until[id]
@@ -100,11 +102,12 @@ class Rules:
         wanted = ENDS.get(row.kind, (before,))
         if row.kind in STARTS_AGAIN:
             wanted = ("stopped", "active") if before == "stopped" else ("active",)
-        if cloud.causes - causes.LEAVE_GUESTS_ALONE or row.subject in cloud.disturbed:
+        if cloud.causes - causes.LEAVE_GUESTS_ALONE:
             return
         if state == "done" and (after not in wanted or (row.kind.endswith("migrate") and host == source)):
             KERNEL.fail(f"{row.kind} of {row.subject} is done, and has left it {after} on {host}")
-        if state == "failed" and operation.undo and not is_past_return and (after, host) != (before, source):
+        is_as_before = host == source and after in (before, *["error"] * (row.kind == "rebuild"))  # As in Nova.
+        if state == "failed" and operation.undo and not is_past_return and not is_as_before:
             KERNEL.fail(f"{row.kind} of {row.subject} was rolled back, but {before} on {source} is now {after} on {host}")
 
     def _verify_addresses(self, operation):
@@ -125,16 +128,16 @@ class Rules:
         """Check that a plan deletes a good copy only if it has as many newer ones as it promises."""
         if self._cloud.is_rolling_back:
             return
-        current, promised = {}, {}
-        for plan, target, rotation, copy in self._sql(_PLAN_COPIES):
+        current = {}
+        for plan, target, copy in self._sql(_PLAN_COPIES):
             current.setdefault((plan, target), []).append(copy)
-            promised[plan] = rotation
         self._volumes |= {id for (id,) in self._sql("SELECT id FROM volume WHERE project_id <> 'migration'")}
         for key in {**self._copies, **current}:
             good, known = current.get(key, []), self._copies.get(key, [])
             ordered = [*known, *sorted(set(good) - set(known))]
             for copy in (one for one in known if one not in good):
-                newer = [one for one in ordered[ordered.index(copy) :] if one in good]
+                first = 0 if self._cloud.had_wrong_clock else ordered.index(copy)  # Such a clock changes the order.
+                newer = [one for one in ordered[first:] if one in good]
                 rotation = self._sql("SELECT rotation FROM backup_plan WHERE id = ?", key[0])
                 if rotation and len(newer) < rotation[0][0] and self._sql(_IS_IN_USE, key[1], key[1]):
                     KERNEL.fail(f"plan {key[0]} has deleted {copy} of {key[1]}, and has only the newer copies {newer}")

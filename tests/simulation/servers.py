@@ -10,8 +10,6 @@ import gevent
 import requests
 from botocore.exceptions import BotoCoreError, ClientError
 
-from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.ec2 import kinds as ec2_kinds
 from tests.contract.lab import Refused, Tenant
 from tests.operations import checker
 from tests.operations.cases import OPTIONS
@@ -19,6 +17,7 @@ from tests.operations.client import Client
 from tests.simulation import actions
 from tests.simulation.actions import NOVA0, VOLUMES
 from tests.simulation.data import Data
+from tests.simulation.drivers import INJECTED
 from tests.simulation.rules import Kept, Rules
 from tests.simulation.system.kernel import KERNEL
 from tests.waiting import wait_until
@@ -152,8 +151,8 @@ class Servers(Administrator):
             self._count(f"{method} {arguments}", 200, "")
 
     def instance_id(self, server):
-        [(id, created_at)] = self.sql("SELECT id, created_at FROM instance WHERE uuid = ?", server)
-        return ec2_kinds.instance_id(InstanceRow(id=id, uuid=server, created_at=created_at))
+        [(id,)] = self.sql("SELECT id FROM instance WHERE uuid = ?", server)
+        return f"i-{id:08x}"
 
     def fail_new_version(self, server, image):
         """Let the program of an updated container exit while the update watches it."""
@@ -194,6 +193,9 @@ class Servers(Administrator):
             self._count(name, None, "")
 
     def complaints(self):
+        for server, request_id in self.sql(_FAILED_DELETIONS):  # Such a server shows the error, as in Nova.
+            self.history[:] = (one for one in self.history if one.request_id != request_id)
+            self.act(server, "forceDelete")
         found = [*checker.complaints(self), *self.data.complaints(), *self.rules.complaints(), *self.kept.complaints()]
         return [one for one in found if one and not (self.cloud.rollbacks and AFTER_A_ROLLBACK.search(one))]
 
@@ -220,5 +222,7 @@ class Servers(Administrator):
             wait_until(is_empty, f"everything is deleted from {query}", 600, 2)
 
 
+_FAILED_DELETIONS = f"""SELECT subject, request_id FROM operation WHERE kind = 'delete' AND error LIKE '%{INJECTED}%'
+    AND subject IN (SELECT uuid FROM instance WHERE deleted_at IS NULL)"""
 _QUOTAS = ("volumes", "snapshots", "backups")
 _TIMES = ({}, {}, {"time": "03:00"})

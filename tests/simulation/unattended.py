@@ -21,7 +21,7 @@ CLIENTS, ROUNDS = 2, 3
 RECOVERY_S = 330  # The cloud must be in the desired state this long after the last fault.
 ALERT_S = 300  # A failure that lasts this long must have caused an alert.
 QUIET_S = 90  # A healthy cloud is watched for this long, which is twice the longest delay of an alert.
-PHASE_S = 30  # The users work for this long in a phase.
+PHASE_S = 24  # The users work for this long in a phase.
 FAULT_DURATIONS_S = (0.1, 1, 3, 10, 30, 60)
 WEIGHTS = ((12, 1, 5), (1, 0, 6))  # A seed uses one of these ratios of storms, blackouts and recoveries.
 MAX_DRIFT = 0.001
@@ -52,7 +52,7 @@ class Run(logging.Handler):
         phases = [self.calm, self.nights, self.storms, *map(self.trapped, rng.sample(traps.ALL, 3))]
         for phase in (self.calm, *rng.sample(phases, len(phases)), *[self.recovery] * rng.randint(0, 2)):
             KERNEL.note(f"PHASE {phase.__name__}")
-            with self.working():
+            with nullcontext() if phase == self.nights else self.working():
                 phase()
             self.settle()
         if rng.random() < 0.3:
@@ -82,11 +82,8 @@ class Run(logging.Handler):
 
     def emit(self, record):
         """Fail at the log line of a repair that no fault explains."""
-        if not causes.explains_log(known := self.cloud.causes | self.guest_causes(), text := record.getMessage()):
+        if not causes.explains_log(known := self.cloud.causes, text := record.getMessage()):
             KERNEL.fail(f"an audit has repaired what {sorted(known)} cannot explain: {text}")
-
-    def guest_causes(self):
-        return {"guest_failures"} if self.cloud.disturbed else set()
 
     def sign_in_again(self):
         """A wrong clock and a later restart may end all tokens early, which is the safe choice."""
@@ -169,16 +166,15 @@ class Run(logging.Handler):
     def nights(self):
         """Skip some days, on each of which the plans and the periodic tasks run, sometimes beside a fault."""
         for _ in range(self.rng.randint(2, 3)):
-            self.may_work.clear()
-            wait_until(lambda: not self.cloud.operations(), self.cloud.operations, RECOVERY_S, 2)
+            with self.working():
+                gevent.sleep(PHASE_S / 4)
+            self.settle()
             trap = self.rng.choice(traps.ALL) if self.rng.random() < 0.3 else None
             if trap:
                 self.note_fault(trap.__name__)
             with trap(self) if trap else nullcontext():
                 self.cloud.skip(self.rng.choice((1, 1, 1, 8)) * faults.DAY_S)
-            self.sign_in_again()
-            self.may_work.set()
-            gevent.sleep(PHASE_S / 4)
+            self.settle()
 
     def storms(self):
         for _ in range(2):
@@ -236,7 +232,6 @@ class Run(logging.Handler):
         assert not RECORDER.tracebacks, RECORDER.tracebacks[0]
         self.workload.settled()
         self.cloud.causes &= causes.RECOVERIES
-        self.cloud.disturbed.clear()
 
     def complaints(self):
         """Return what differs from the desired state, except what a health issue has told the operator."""
