@@ -387,3 +387,14 @@ def test_what_a_failed_boot_left_on_a_silent_host_goes_also_if_the_server_moves_
         world.do(server, "migrate", {"host": first})
     world.do(server, "confirmResize")
     checker.settle(world)
+
+
+def test_a_move_is_not_confirmed_while_its_target_lacks_the_guest(world, monkeypatch):
+    server = world.boot(host="lab1")
+    old_disk = world.disk("lab1", server)
+    world.do(server, "migrate", {"host": "lab2"})
+    with monkeypatch.context() as patch:
+        patch.setattr(world.machines["lab2"].driver, "find", lambda _: None)
+        asked = world.act(server, "confirmResize")
+        assert world.rested(server)["status"] == "VERIFY_RESIZE" and "revert the resize" in world.outcome(asked)[1]
+    assert old_disk.exists() and world.do(server, "revertResize")[HOST] == "lab1"

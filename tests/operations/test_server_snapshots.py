@@ -70,6 +70,14 @@ def test_missing_data_is_noticed_before_the_guest_stops(world):
     assert world.guests("lab1")[server]["boots"] == 1
 
 
+def test_a_volume_that_the_user_leaves_out_is_not_reverted(world):
+    server, volume = world.boot(), world.new_volume()
+    attach(world, server, volume)
+    done(world, world.take_snapshot(server, volumes=True))
+    done(world, world.restore_snapshot(server, volumes=False))
+    assert not world.sql("SELECT id FROM operation WHERE kind = 'volume.revert' AND subject = ?", volume)
+
+
 def test_a_volume_that_another_server_has_now_is_not_reverted(world):
     server, other, volume = backed(world), world.boot(), world.new_volume()
     [root] = volumes_of(world, server)

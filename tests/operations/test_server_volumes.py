@@ -341,3 +341,4 @@ def test_a_running_host_forgets_the_volumes_that_were_deleted_long_ago(world):
         volumes.finish_deletes()
     assert [len(files(id)) for id in (old, recent, kept)] == [0, 1, 1]
     assert not any(volumes.records.get(old) for volumes in hosts)
+    assert any(kept in volumes.drivers["fake"].volumes for volumes in hosts)

@@ -88,7 +88,7 @@ def test_the_cleanup_spares_what_is_protected_used_or_made_by_the_user(world):
         if image == later[0]:
             world.take_snapshot(server, "before-update")
             world.wait_idle()
-    assert len(world.snapshots(server)) == 3 and "before-update" in world.snapshots(server)
     protect(world, protected, False)
+    assert len(world.snapshots(server)) == 3 and "before-update" in world.snapshots(server)
     statuses = [image_status(world, image) for image in (unused, protected, used, *later)]
     assert statuses == ["deleted"] + 5 * ["active"] and world.show(server)["status"] == "SHUTOFF"

@@ -294,6 +294,15 @@ def made(folder: Path) -> Path:
     return folder
 
 
+def test_only_the_files_of_nova0_in_its_own_directory_are_removed(tmp_path):
+    (tmp_path / "people/images").mkdir(parents=True)
+    with pytest.raises(Failure, match="not a nova0 state directory"):
+        state.refuse_if_not_ours(tmp_path / "people")
+    (made(tmp_path / "state") / "notes.txt").write_text("mine")
+    assert "kept: notes.txt" in state.remove(tmp_path / "state")[0]
+    assert [path.name for path in (tmp_path / "state").iterdir()] == ["notes.txt"]
+
+
 def test_what_a_link_points_to_stays(tmp_path):
     elsewhere = tmp_path / "big"
     elsewhere.mkdir()
