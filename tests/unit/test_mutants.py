@@ -27,8 +27,9 @@ def test_a_mutants_place_and_its_tests_are_there(name):
     assert (REPO / mutant["file"]).read_text().count(mutant["old"]) == 1
     assert mutant.get("tests") or re.fullmatch(r"\d+(-\d+)?", mutant["seeds"])
     for test in mutant.get("tests", ()):
-        file, _, function = test.partition("::")
-        assert re.search(rf"def {function.partition('[')[0]}\(", (REPO / file).read_text()), test
+        file, *classes, function = test.partition("[")[0].split("::")
+        paths = (REPO / file).parent.glob("*.py") if classes else [REPO / file]  # A class may inherit the test.
+        assert any(f"def {function}(" in path.read_text() for path in paths), test
 
 
 @pytest.mark.parametrize(
