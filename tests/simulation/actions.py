@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 
 from nova0.controller.ec2.kinds import VOLUME
 from tests.operations.cases import CASES
+from tests.operations.client import APPLICATION_SOURCE
 from tests.simulation.faults import DAY_S
 
 NOVA0, VOLUMES = "/nova0/v1", "/volume/v3"
@@ -214,7 +215,9 @@ def end_live_migration(lab, server, migration):
 
 @action(servers("active stopped", _IS_APPLICATION), 3)
 def update(lab, server):
-    image = lab.new_application_image(f"{next(_numbers):064x}") if lab.rng.random() < 0.9 else lab.application_image
+    properties = {"img_oci_config": '{"Cmd": ["serve"]}', "img_oci_source": APPLICATION_SOURCE}
+    properties |= {"name": "app", "container_format": "docker", "img_oci_digest": f"sha256:{next(_numbers):064x}"}
+    image = (lab.rng.random() < 0.9 and lab.upload("file", **properties)) or lab.application_image
     body = {"server_id": server, "image_id": image, "watch_s": 3, "roll_back": lab.rng.random() < 0.8}
     if lab.workflow("update-application", body) and lab.rng.random() < 0.4:
         lab.fail_new_version(server, image)
@@ -262,15 +265,11 @@ def teach(lab, _):
 
 @action(f"SELECT 1 WHERE {_FEW_IMAGES}", 0.4)
 def import_image(lab, _):
-    body = {"name": "copy", "disk_format": "raw", "container_format": "bare"}
-    if image := lab.send("POST", "/image/v2/images", body):
-        path = f"/image/v2/images/{image['id']}"
-        lab.session.put(f"{lab.url}{path}/stage", bytes(512), headers={"Content-Type": "application/octet-stream"})
-        if not lab.send("POST", f"{path}/import", {"method": {"name": "glance-direct"}}):
-            lab.send("DELETE", path)
+    if image := lab.upload("stage", name="imported"):
+        lab.send("POST", f"/image/v2/images/{image}/import", {"method": {"name": "glance-direct"}})
 
 
-@action("SELECT id FROM image WHERE deleted_at IS NULL AND (name = 'copy' OR name LIKE 'ami%')")
+@action("SELECT id FROM image WHERE deleted_at IS NULL AND (name IN ('copy', 'imported') OR name LIKE 'ami%')")
 def delete_image(lab, image):
     lab.send("DELETE", f"/image/v2/images/{image}")
 

@@ -1,7 +1,9 @@
 """Scenarios with a fixed course, for `scripts/simulate --case NAME`. The seed only varies their timing."""
 
 import _socket
+import os
 import random
+import signal
 import socket
 import sys
 import types
@@ -13,6 +15,9 @@ from nova0.agents.conductor import ConductorAgent
 from nova0.cli import asking
 from nova0.controller.compute.operations.boot import Boot
 from nova0.controller.conductor.operation import RetryAfter
+from nova0.host.virt.fake import FakeDriver
+from nova0.host.volumes.fake import FakeVolumeDriver
+from nova0.objects.states import PowerState
 from tests.contract import declared
 from tests.faults import writers
 from tests.simulation import crashes, decade, faults, recoveries, unattended
@@ -203,6 +208,38 @@ def suspension():
     gevent.sleep(5)
     cloud.admin.sign_in()
     assert not (issues := cloud.issues()), issues
+
+
+def crash_of_a_host_during_a_backup():
+    """A guest stayed paused and frozen if its host's agent died while a backup held it."""
+    (run := unattended.Run(1)).cloud.start()
+    cloud, server, pause = run.cloud, run.create_pet(), FakeDriver.pause
+
+    def pause_and_crash(driver, uuid):
+        FakeDriver.pause = pause
+        pause(driver, uuid)
+        os.kill(os.getpid(), signal.SIGKILL)
+
+    def guests():
+        return [(one["power"], one["frozen"]) for machine in cloud.hosts for one in cloud.guests(machine).values()]
+
+    FakeDriver.pause = pause_and_crash
+    cloud.controller.run("backup", "--all", str(cloud.folder / "backups"), code=None)
+    assert FakeDriver.pause is pause
+    wait_until(lambda: guests() == [(PowerState.RUNNING, False)], guests, 30, 1)
+    assert cloud.status_of(server) == "ACTIVE"
+
+
+def failed_deletion_after_a_migration():
+    """The old copy of a migrated volume stayed in its pool for ever if the first attempt to delete it had failed."""
+    cloud = _started()
+    volume = cloud.admin.need("volumes")
+    cloud.drivers.fails_once.add(volume)
+    FakeVolumeDriver.copy_out = FakeVolumeDriver.__dict__["copy_out"].args[0]  # Only the deletion is to fail.
+    cloud.admin.call("POST", f"/volume/v3/volumes/{volume}/action", {"os-migrate_volume": {}})
+    wait_until(lambda: not cloud.operations(), cloud.operations, 300, 1)
+    assert not cloud.drivers.fails_once and cloud.sql("SELECT id, migration_status FROM volume") == [(volume, "success")]
+    assert sum(len(pool.volumes) for pool in cloud.pools().values()) == 1
 
 
 def ten_years():

@@ -17,6 +17,7 @@ CONFLICTS = (
     "was cancelled|was aborted|was enabled again",
     "No valid host was found",
     r"Cannot '\S+' instance \S+ while",
+    r"Instance \S+ could not be found",
     "another request stopped it|was changed by another request|Nothing was changed$",
     "is suspended, and cannot be notified",
     "`nova0 restore PATH` was interrupted",  # A plan's test gives way to a request, and removes its files.
@@ -28,11 +29,11 @@ CONSEQUENCES = (
     "was deleted here at generation",
     "^migrate-server: .* is incomplete",
     "The server could not mirror the volume",
-    "see `openstack volume message list`",
+    "see `openstack volume message list`|a volume snapshot failed or was deleted",
 )
 FAILURES = {
     f"{INJECTED}|The volume's back end failed": DRIVERS,
-    "no agent serves 'conductor'": CRASHES,
+    "no agent serves 'conductor'|restarted during the migration": CRASHES,
     "is not running|the guest resumed before|there is no space for its disk|did not stay up|guest stopped on|blocked by a disk error": {"guest_failures"},
     "": OUTAGES | RECOVERIES | {"full_disk"},
 }

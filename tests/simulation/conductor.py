@@ -10,7 +10,7 @@ from tests.simulation import reach
 @dataclass
 class Observers:
     before_step: list = field(default_factory=list)  # Each function gets the operation.
-    after_step: list = field(default_factory=list)  # It also gets the outcome, which is not yet committed.
+    after_step: list = field(default_factory=list)  # It also gets the uncommitted outcome, or None after an error.
     after_run: list = field(default_factory=list)  # The operation has ended, or it waits.
 
 
@@ -22,10 +22,12 @@ def observe():
         seen.add(operation.row.uuid)
         for callback in observers.before_step:
             callback(operation)
-        outcome = run_step(operation)
-        for callback in observers.after_step:
-            callback(operation, outcome)
-        return outcome
+        outcome = None
+        try:
+            return (outcome := run_step(operation))
+        finally:
+            for callback in observers.after_step:
+                callback(operation, outcome)
 
     def observed_run(execution):
         run(execution)

@@ -6,8 +6,6 @@ unique mark, which copies carry along. Each read must find a mark that the histo
 
 import itertools
 import json
-import os
-import posix
 import re
 import struct
 from collections import defaultdict
@@ -172,9 +170,8 @@ class Data:
             is_copied = task == "migrating" and not storage_of(spec["disk"])
             if spec["disk"] == guest.disk and not (spec.get("root_volume") or is_copied):
                 self._verify(uuid, mark_in(path := self._client.disk(host, uuid, guest.disk)))
-                file = posix.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)  # No fault affects this write.
-                posix.write(file, self._new_mark(uuid).ljust(CLUSTER))
-                posix.close(file)
+                if not KERNEL.current.computer.is_full:
+                    path.write_bytes(self._new_mark(uuid).ljust(CLUSTER))
             machine = next(one for one in self._cloud.hosts if one.name == host)
             for attachment in guest.volumes if not guest.mirrors else ():
                 for id, name, migration in self._cloud.sql(_ATTACHED, attachment):

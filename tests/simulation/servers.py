@@ -131,6 +131,12 @@ class Servers(Administrator):
         if made := self.send("POST", f"{VOLUMES}/{kind}s", {kind: body}):
             self.kept.add(made[kind]["id"], parent=parent)
 
+    def upload(self, path, **attributes):
+        """Return the ID of a new image after sending its data, or None."""
+        if image := self.send("POST", "/image/v2/images", {"disk_format": "raw", "container_format": "bare"} | attributes):
+            url, headers = f"{self.url}/image/v2/images/{image['id']}/{path}", {"Content-Type": "application/octet-stream"}
+            return image["id"] if self.session.put(url, bytes(512), headers=headers, timeout=90).ok else None
+
     def delete_volume(self, id):
         self.send("DELETE", f"{VOLUMES}/volumes/{id}?cascade=true&force={self.volume(id)['status'] != 'available'}")
 
@@ -192,10 +198,18 @@ class Servers(Administrator):
         except requests.RequestException:  # The preparation of the request has failed.
             self._count(name, None, "")
 
-    def complaints(self):
-        for server, request_id in self.sql(_FAILED_DELETIONS):  # Such a server shows the error, as in Nova.
+    def _react_to_errors(self):
+        """Do what the owner would do after the errors that OpenStack's APIs leave to their users."""
+        for server, request_id in self.sql(_FAILED_DELETIONS):
             self.history[:] = (one for one in self.history if one.request_id != request_id)
             self.act(server, "forceDelete")
+        for (image,) in self.sql(_FAILED_UPLOADS):
+            self.send("DELETE", f"/image/v2/images/{image}")
+        if self.sql(_FAILED_TO_START, self.cloud.pet):  # A drain has moved it.
+            self.act(self.cloud.pet, "reboot", {"type": "HARD"})
+
+    def complaints(self):
+        self._react_to_errors()
         found = [*checker.complaints(self), *self.data.complaints(), *self.rules.complaints(), *self.kept.complaints()]
         return [one for one in found if one and not (self.cloud.rollbacks and AFTER_A_ROLLBACK.search(one))]
 
@@ -224,5 +238,8 @@ class Servers(Administrator):
 
 _FAILED_DELETIONS = f"""SELECT subject, request_id FROM operation WHERE kind = 'delete' AND error LIKE '%{INJECTED}%'
     AND subject IN (SELECT uuid FROM instance WHERE deleted_at IS NULL)"""
+_FAILED_UPLOADS = "SELECT id FROM image WHERE name IN ('app', 'imported') AND status <> 'active' AND deleted_at IS NULL"
+_FAILED_TO_START = """SELECT 1 FROM instance WHERE uuid = ? AND vm_state = 'error' AND task_state IS NULL
+    AND uuid IN (SELECT subject FROM operation WHERE state = 'failed' AND past_return)"""
 _QUOTAS = ("volumes", "snapshots", "backups")
 _TIMES = ({}, {}, {"time": "03:00"})

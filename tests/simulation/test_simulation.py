@@ -20,6 +20,8 @@ REGRESSIONS = (
     "deletion_during_a_restore",
     "eviction_during_a_report",
     "suspension",
+    "crash_of_a_host_during_a_backup",
+    "failed_deletion_after_a_migration",
 )
 
 

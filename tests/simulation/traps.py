@@ -68,22 +68,17 @@ def failing_drivers(run):
 
     def before_step(operation):
         row = operation.row
-        drivers.fails_once.discard(row.subject)
         if row.uuid not in hit and _is_chosen("driver", row.kind, operation.step, chance=0.5):
             drivers.fails_once.add(row.subject)
             armed[row.uuid] = row.subject
 
-    def after_run(operation, *_):
+    def after_step(operation, _):
         if (subject := armed.pop(operation.row.uuid, None)) and subject not in drivers.fails_once:
             hit.add(operation.row.uuid)
         drivers.fails_once.discard(subject)
 
     armed, conductor = {}, run.cloud.conductor
-    with (
-        _calling(conductor.before_step, before_step),
-        _calling(conductor.after_step, after_run),
-        _calling(conductor.after_run, after_run),
-    ):
+    with _calling(conductor.before_step, before_step), _calling(conductor.after_step, after_step):
         yield
     drivers.fails_once.clear()
 

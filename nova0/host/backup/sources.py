@@ -6,7 +6,7 @@ from contextlib import ExitStack
 
 from nova0.host.backup.captures import Capture
 from nova0.host.guests.guests import Guests
-from nova0.host.guests.quiescing import quiesce
+from nova0.host.guests.quiescing import quiesce_for_backup
 from nova0.host.virt import capabilities
 from nova0.host.volumes.volumes import Volumes
 from nova0.objects.backup import ROOT_DEVICE, Bitmaps, DiskFormat
@@ -51,7 +51,7 @@ def server(guests: Guests, uuid: str, disk: str, bitmaps: Bitmaps, hold: bool, c
 
         if targets:
             prepared.enter_context(driver.prepare_copy(instance, list(targets), check))
-        quiesce(guests, instance, hold, quiesced)
+        quiesce_for_backup(guests, record, hold, quiesced)
         if not targets:
             started()
             return

@@ -57,6 +57,7 @@ class Record(msgspec.Struct, kw_only=True, gc=False):
     direct: list[str] = []  # those of them that its hypervisor opens itself, with a key that it may hold
     journal: list[LocalAction] = []  # what persons did here, until the controller has it
     bitmaps: list[str] = []  # Backups may have left these dirty bitmaps in the guest's disks.
+    quiesced: str = ""  # A backup may have left the guest "frozen", or also "paused".
     snapshots: dict[str, list[str]] = {}  # The cache keeps these images for each snapshot.
 
     @property

@@ -19,6 +19,7 @@ from oslo_config import cfg
 from nova0.config import CONF, declare
 from nova0.host.guests.guests import OFF, Guests
 from nova0.host.guests.lease import is_evacuated_automatically
+from nova0.host.guests.quiescing import resume_after_backup
 from nova0.host.guests.records import Record
 from nova0.host.operations import by_person
 from nova0.host.operations.delete import remove, remove_unassigned
@@ -65,6 +66,7 @@ class Adoption:
     def open(self) -> None:
         self.resumes = self._machine_restarted() and CONF.resume_guests_state_on_host_boot
         finish_deletes(self._guests)
+        _finish_backups(self._guests)
         self._greenlet = gevent.spawn(self._keep)
 
     def close(self) -> None:
@@ -200,6 +202,7 @@ def reconcile(guests: Guests) -> None:
     if guests.lease.cut or any(map(guests.lease.has_ended_for, guests.lease.servers)):  # they would stay stopped
         raise ControllerUnavailable(f"{guests.host} has fenced itself, and its guests have not been restarted yet")
     finish_deletes(guests)
+    _finish_backups(guests)
     by_person.replay(guests)
     held = guests.all_and_unfinished()
     generations = {guest.uuid: guest.generation for guest in held}
@@ -240,6 +243,12 @@ def finish_deletes(guests: Guests) -> None:
             record.uuid
         ):
             _alone(guests, record.uuid, "finish deleting", partial(_finish_delete, guests, record.uuid))
+
+
+def _finish_backups(guests: Guests) -> None:
+    for record in guests.records.all():
+        if record.quiesced and not guests.locks.held(record.uuid):
+            _alone(guests, record.uuid, "resume after a backup", partial(resume_after_backup, guests, record.uuid))
 
 
 def _finish_delete(guests: Guests, uuid: str) -> None:

@@ -9,6 +9,7 @@ import posix
 import signal
 import subprocess
 import sys
+from contextlib import suppress
 from functools import cache, partial
 from pathlib import Path
 
@@ -136,7 +137,8 @@ def _run_for_real(words, pass_fds):
     code = os.waitstatus_to_exitcode(posix.waitpid(pid, 0)[1])
     for number, reader, writer in zip((1, 2), readers, writers, strict=True):
         _close(writer)
-        os.write(number, posix.read(reader, PIPE_BYTES))
+        with suppress(BrokenPipeError):  # The parent may have died.
+            os.write(number, posix.read(reader, PIPE_BYTES))
         _close(reader)
     return code
 

@@ -22,7 +22,7 @@ from nova0.controller.volume.scheduler import takeover
 from nova0.controller.volume.servers import exports
 from nova0.controller.volume.tables import VolumeExportRow, VolumeRow
 from nova0.mesh.errors import MeshError
-from nova0.objects.errors import Stale
+from nova0.objects.errors import NoSpace, Stale, VolumeError
 from nova0.objects.volume import Volume
 from nova0.rpcapi.volume import VolumeAPI
 
@@ -50,7 +50,9 @@ class Delete(VolumeOperation[DeleteVolumeState]):
         try:
             if row.host:
                 self.tell(VolumeAPI.delete)
-        except HostSilent:
+        except (HostSilent, NoSpace, VolumeError) as error:
+            if not (isinstance(error, HostSilent) or self.state.of_migration):  # Such a copy has no user who retries.
+                raise
             self.state.host, self.state.volume = str(row.host), on_the_wire(self.volume())
             return RetryAfter(seconds=retry.DELETION.pause_s, commit=self._forget, next="await_host")
         return Done(commit=self._forget)
