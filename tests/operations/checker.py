@@ -176,7 +176,9 @@ def _images(cloud: Client, servers: dict[str, Any]) -> Iterator[str]:
     backups = cloud.sql("SELECT DISTINCT stored_as FROM volume_backup WHERE stored_as IS NOT NULL AND store = 'file'")
     listed = [id for id, _, _ in images]
     listed += [f"backup-{id}{part}" for (id,) in backups for part in ("", "-index", "-manifest")]
-    yield from _differ("files of images", [file.name for file in folder.iterdir() if file.is_file()], listed)
+    files = [file.name for file in folder.iterdir() if file.is_file()]
+    locks = [name for name in files if name.startswith("copying-") and not (folder / name).stat().st_size]
+    yield from _differ("files of images", files, listed + locks)  # A crash leaves such an empty file.
     shelved = {one["shelved_image_id"]: one for one in servers.values() if one["shelved_image_id"]}
     yield from _differ("images of shelved servers", [id for id, _, protected in images if protected], list(shelved))
     for image, server in shelved.items():

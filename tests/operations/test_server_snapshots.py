@@ -9,6 +9,7 @@ from nova0.controller.db.compute_tables import HostRow
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Topic
 from nova0.host.operations import snapshots
+from nova0.objects.errors import DriverError
 from nova0.objects.host import SERVICE_VERSION
 from tests.operations.cases import LIVE
 from tests.operations.client import HOST
@@ -200,3 +201,15 @@ def test_a_restore_ejects_the_installer_of_a_later_rebuild(world):
     assert world.record(server).medium
     done(world, world.restore_snapshot(server))
     assert world.record(server).medium is None
+
+
+def test_a_failed_live_migration_leaves_no_copy_of_a_snapshot(world, monkeypatch):
+    def refuse(*_):
+        raise DriverError("the disk is full")
+
+    server = world.boot(host="lab1")
+    done(world, world.take_snapshot(server))
+    monkeypatch.setattr(snapshots, "receive", refuse)
+    asked = world.act(server, "os-migrateLive", LIVE)
+    assert world.rested(server)[HOST] == "lab1" and "the disk is full" in world.outcome(asked)[1]
+    assert not list(world.host_dirs["lab1"].glob("images/_transfers/*"))

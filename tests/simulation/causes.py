@@ -16,7 +16,7 @@ CONFLICTS = (
     "superseded by",
     "was cancelled|was aborted|was enabled again",
     "No valid host was found",
-    r"Cannot '\S+' instance \S+ while",
+    r"Cannot '\S+' instance \S+ while|status must be .* but current status is",
     r"Instance \S+ could not be found",
     "another request stopped it|was changed by another request|Nothing was changed$",
     "is suspended, and cannot be notified",
@@ -26,14 +26,14 @@ CONFLICTS = (
 CONSEQUENCES = (
     "^drain: .* is not empty",
     "^boot-test: the copy could not be restored",
-    "was deleted here at generation",
+    "was deleted here at generation|: the volume was deleted",
     "^migrate-server: .* is incomplete",
     "The server could not mirror the volume",
     "see `openstack volume message list`|a volume snapshot failed or was deleted",
 )
 FAILURES = {
     f"{INJECTED}|The volume's back end failed": DRIVERS,
-    "no agent serves 'conductor'|restarted during the migration": CRASHES,
+    "no agent serves 'conductor'|no such agent is known|is unreachable|restarted during the migration": CRASHES,
     "is not running|the guest resumed before|there is no space for its disk|did not stay up|guest stopped on|blocked by a disk error": {"guest_failures"},
     "": OUTAGES | RECOVERIES | {"full_disk"},
 }
@@ -44,7 +44,7 @@ REPAIRS = {
     "but that host has no such guest": RECOVERIES,
     "the database no longer places|removed \\d+ guests of servers|removing the abandoned copy": ALL,
     "runs on \\S+ though it should be stopped": ALL,
-    "server \\S+ stopped on |was paused unexpectedly": ALL,
+    r"server \S+ stopped on (?!.*superseded by)|was paused unexpectedly": ALL,
 }
 
 

@@ -64,6 +64,7 @@ class Cloud(Lab):
     def __init__(self, **options):
         super().__init__(KERNEL.root, **options)
         self.standby, self.webhook, self._readers = self.machine("lab3"), Webhook(), {}
+        self.has_standby = False
         self.given_up = set()  # The operator was told that the data of these resources is lost.
         self.never_ready = set()  # The creation of these resources may have failed, so they may have no data.
         self.on_rollback = []  # Each function gets the moment to which the database has returned.
@@ -81,12 +82,14 @@ class Cloud(Lab):
     def hosts(self):
         return [one for one in self.machines if (one.state / "host-options.json").exists()]
 
-    def start(self, has_standby=True):
+    def start(self, has_standby=True, has_second_host=False):
         super().start()
         self.root_key = shutil.copy2(self.controller.state / "mesh/root.key", self.folder)
         self.admin.call("POST", "/nova0/v1/alert-destinations", {"alert_destination": {"url": self.webhook.url}})
-        if has_standby:
+        if has_standby or has_second_host:
             self.standby.join(self.controller.run("token").stdout)
+            wait_until(lambda: len(self.sql("SELECT 1 FROM host")) == 2, "both hosts have reported")
+        if has_standby:
             self.add_standby(self.standby)
 
     def issues(self):
@@ -193,7 +196,7 @@ class Cloud(Lab):
         return machine
 
     def add_standby(self, machine):
-        self.standby = machine
+        self.standby, self.has_standby = machine, True
         self.controller.run("standby", "add", machine.name)
         self.wait_for_copy()
 

@@ -5,8 +5,9 @@ import time
 from contextlib import contextmanager
 from itertools import product
 
+from nova0.objects.errors import VolumeError
 from nova0.system import crashpoints
-from tests.simulation.system import network
+from tests.simulation.system import loop, network
 from tests.simulation.system.kernel import KERNEL
 
 DAY_S = 86_400
@@ -145,3 +146,39 @@ TRANSIENT = (
 def lasting(cloud):
     """Return the failures that must cause an alert. A host with the fake driver does not report its own disk."""
     return [*product((power_cut, freeze, isolation), cloud.machines), (full_disk, cloud.controller)]
+
+
+@contextmanager
+def crashed_guest(lab):
+    lab.cloud.in_guest(pet := lab.cloud.pet, lambda driver: driver.crash(pet))
+    yield "server pet has failed"
+    lab.act(pet, "reboot", {"type": "HARD"})
+
+
+@contextmanager
+def lost_image(lab):
+    aside = (path := lab.controller_dir / "images" / lab.iso).rename(lab.cloud.folder / "aside")
+    loop.expire_timers(3600)
+    yield f"image {lab.iso}"
+    aside.rename(path)
+
+
+@contextmanager
+def full_pool(lab):
+    pool = lab.rng.choice(list(lab.cloud.pools().values()))
+    pool._free_gb = lambda: 1
+    yield "is nearly full"
+    del pool._free_gb
+
+
+@contextmanager
+def failed_pool(lab):
+    def fail():
+        raise VolumeError("the pool is read-only")
+
+    (pool := lab.rng.choice(list(lab.cloud.pools().values()))).pool = fail
+    yield "the pool is read-only"
+    del pool.pool
+
+
+DAMAGE = (crashed_guest, lost_image, full_pool, failed_pool)  # Each yields a part of the alert that it must cause.

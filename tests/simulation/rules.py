@@ -3,6 +3,7 @@
 import json
 import re
 
+from nova0.host.volumes.driver import CAPTURE_SNAPSHOT
 from nova0.objects.network.topology import tap_name
 from tests.operations.checker import _differ as differ
 from tests.simulation import causes
@@ -25,6 +26,8 @@ ENDS = {
     "delete": ("deleted",),
 }
 STARTS_AGAIN = ("rebuild", "restore_snapshot", "restore_plan_backup", "restore_backup")
+# A failed rebuild ends in ERROR as in Nova. A restore does so if its volumes cannot be reverted either.
+ERROR_AFTER_ROLLBACK = ("rebuild", "restore_backup")
 _GOOD = "status IN ('available', 'restoring', 'backing-up')"
 _PLAN_COPIES = f"""
     SELECT p.id, c.volume_id, c.id FROM backup_plan AS p JOIN (
@@ -106,7 +109,8 @@ class Rules:
             return
         if state == "done" and (after not in wanted or (row.kind.endswith("migrate") and host == source)):
             KERNEL.fail(f"{row.kind} of {row.subject} is done, and has left it {after} on {host}")
-        is_as_before = host == source and after in (before, *["error"] * (row.kind == "rebuild"))  # As in Nova.
+        also = ["error"] * (row.kind in ERROR_AFTER_ROLLBACK) + ["stopped"] * (before == "paused")  # Its memory is lost.
+        is_as_before = host == source and after in (before, *also)
         if state == "failed" and operation.undo and not is_past_return and not is_as_before:
             KERNEL.fail(f"{row.kind} of {row.subject} was rolled back, but {before} on {source} is now {after} on {host}")
 
@@ -185,7 +189,8 @@ class Rules:
                 (id, size_gb, _), found = here[name], pool.volumes[name]
                 listed = dict(self._sql("SELECT id, status FROM volume_snapshot WHERE volume_id = ?", id))
                 good = {one for one, status in listed.items() if not status.startswith("error")}
-                yield from differ(f"{host}: snapshots of {id}", found.snapshots - (listed.keys() - good), good)
+                kept = found.snapshots - (listed.keys() - good) - {CAPTURE_SNAPSHOT}  # The next backup removes that.
+                yield from differ(f"{host}: snapshots of {id}", kept, good)
                 yield from differ(f"{host}: the size of {id}", [found.size_gb], [size_gb])
 
     def _guests(self):

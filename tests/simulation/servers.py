@@ -183,7 +183,8 @@ class Servers(Administrator):
         rng = self.rng
         gevent.sleep(rng.expovariate(1 / MEAN_PAUSE_S))
         weights = {one: weight / (1 + self._used[one]) ** 0.7 for one, weight in self._weights.items()}
-        while not self.cloud.is_rolling_back:  # Otherwise, the operator has asked the users to wait.
+        # The users wait while the controller is down, and when the operator asks them to.
+        while self.cloud.process(self.cloud.controller, "controller") and not self.cloud.is_rolling_back:
             [action] = rng.choices(list(weights), list(weights.values()))
             if rows := sorted(self.sql(action.query)):
                 self._used[action] += 1

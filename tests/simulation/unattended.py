@@ -37,7 +37,7 @@ class Run(logging.Handler):
 
     def run(self):
         cloud, rng = self.cloud, self.rng
-        cloud.start()
+        cloud.start(has_standby=self.kind is Services or rng.random() < 0.15, has_second_host=True)
         for machine in cloud.machines:
             KERNEL.computer(machine.name).drift(1 + rng.uniform(-MAX_DRIFT, MAX_DRIFT))
         self.workload = self.kind(cloud, rng)
@@ -50,14 +50,16 @@ class Run(logging.Handler):
         """Let phases with one kind of fault follow each other, so that each failure has few possible causes."""
         rng = self.rng
         phases = [self.calm, self.nights, self.storms, *map(self.trapped, rng.sample(traps.ALL, 3))]
-        for phase in (self.calm, *rng.sample(phases, len(phases)), *[self.recovery] * rng.randint(0, 2)):
+        for phase in (*rng.sample(phases, len(phases)), *[self.recovery] * rng.choice((0, 1, 1, 2))):
             KERNEL.note(f"PHASE {phase.__name__}")
             with nullcontext() if phase == self.nights else self.working():
                 phase()
             self.settle()
-        if rng.random() < 0.3:
+        if rng.random() < 0.2:
             self.lasting_failure(*rng.choice(faults.lasting(self.cloud)))
-            self.settle()
+        elif rng.random() < 0.7:
+            self.lasting_damage(rng.choice(faults.DAMAGE))
+        self.settle()
         self.cloud.pet = ""
         self.workload.delete_everything()
         self.settle()
@@ -128,7 +130,8 @@ class Run(logging.Handler):
         body = {"name": "pet", "imageRef": admin.need("images"), "flavorRef": "42", "networks": "none", "host": host}
         made = admin.call("POST", "/v2.1/servers", {"server": body | {"block_device_mapping_v2": mapping}})["server"]
         wait_until(lambda: self.cloud.status_of(made["id"]) == "ACTIVE", "the first server is active", interval_s=0.2)
-        self.cloud.wait_for_copy()
+        if self.cloud.has_standby:
+            self.cloud.wait_for_copy()
         return made["id"]
 
     def note_fault(self, name):
@@ -194,12 +197,18 @@ class Run(logging.Handler):
     def recovery(self):
         action = self.rng.choice(recoveries.ALL)
         wait_until(self.cloud.is_connected, "all machines are connected", RECOVERY_S, 2)
+        self.need_standby()
         KERNEL.note(f"FAULT {action.__name__} begins")
         self.note_fault(action.__name__)
         action(self.cloud, self.rng)
 
+    def need_standby(self):
+        if not self.cloud.has_standby:
+            self.cloud.add_standby(self.cloud.standby)
+
     def lasting_failure(self, fault, machine):
         webhook = self.cloud.webhook
+        self.need_standby()  # It reports the failures of the controller.
 
         def is_reported():
             names = (machine.name, "controller") if machine is self.cloud.controller else (machine.name,)
@@ -209,6 +218,11 @@ class Run(logging.Handler):
         self.wait_for_alerts(must_end=True)
         before, what = len(webhook.began), f"an alert about {fault.__name__} on {machine.name}"
         self.apply(fault, machine, lambda: wait_until(is_reported, what, ALERT_S, 1))
+
+    def lasting_damage(self, fault):
+        self.note_fault(fault.__name__)
+        with fault(self.workload) as text:
+            wait_until(lambda: self.cloud.webhook.has(text), f"an alert that says '{text}'", ALERT_S, 5)
 
     def wait_for_alerts(self, must_end):
         """Wait until each health issue has its alert. With `must_end`, all other alerts must have ended too."""

@@ -20,7 +20,7 @@ from tests.simulation.system.kernel import KERNEL
 from tests.simulation.system.process import Process, Stream
 
 # These only read and write files, so they run for real while the virtual clock stands still.
-REAL_PROGRAMS = ("layout.py", "qemu-img")
+REAL_PROGRAMS = ("qemu-img",)
 PIPE_BYTES = 1 << 20
 _pipe, _dup, _open, _close = posix.pipe, posix.dup, posix.open, posix.close
 

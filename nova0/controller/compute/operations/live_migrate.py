@@ -439,6 +439,7 @@ class LiveMigrate(Move[LiveMigrateState]):
         raise Failed(self.state.failure_reason or f"the transfer to {self.target} did not complete")
 
     def give_back(self, row: InstanceRow) -> None:
+        self.drop_snapshot_copy(row)
         if self.state.source_needs_end:
             deferred_calls.enqueue(self.source).end_outgoing(self.uuid, row.generation, self.state.run)
         if self.state.target:

@@ -222,7 +222,11 @@ class Move(Replacement[MoveStateT]):
 
     def give_back(self, row: InstanceRow) -> None:
         super().give_back(row)
-        if self.state.snapshots and self.source:
-            deferred_calls.enqueue(self.source).drop_disk(self.uuid, row.generation, min(self.state.snapshots))
+        self.drop_snapshot_copy(row)
         if self.state.target:
             migrations.leave(self.uuid, self.target, self.context.scheduler, self.state.disk)
+
+    def drop_snapshot_copy(self, row: InstanceRow) -> None:
+        """In a transaction of the rollback, have the source delete its copy of the snapshot that was being sent."""
+        if self.state.snapshots and self.source:
+            deferred_calls.enqueue(self.source).drop_disk(self.uuid, row.generation, min(self.state.snapshots))
