@@ -127,7 +127,8 @@ def _store(cloud: Client, servers: dict[str, Any], moves: dict[str, Any]) -> Ite
                 and one["vm_state"] != "error"
             ):
                 yield f"{uuid} is {one['vm_state']}, and has {has}"
-        if one["launched_at"] and not (one["host"] or shelved):
+        restores = cloud.sql("SELECT state FROM operation WHERE subject = ? AND kind = 'recover' ORDER BY id", uuid)
+        if one["launched_at"] and not (one["host"] or shelved) and restores[-1:] in ([], [("done",)]):
             yield f"{uuid} is nowhere"
     counted = [one["flavor"]["memory_mb"] for one in servers.values() if one["vm_state"] != "soft-delete"]
     answer = cloud.request("GET", "/v2.1/limits")

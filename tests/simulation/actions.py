@@ -54,7 +54,9 @@ def servers(states, condition="TRUE", more=""):
 
 def volumes(statuses, condition="TRUE", more=""):
     listed = ", ".join(f"'{one}'" for one in statuses.split())
-    return f"SELECT id{more and ', '}{more} FROM volume WHERE name IS NOT 'pet' AND status IN ({listed}) AND {condition}"
+    return (
+        f"SELECT id{more and ', '}{more} FROM volume WHERE name IS NOT 'pet' AND status IN ({listed}) AND {condition}"
+    )
 
 
 RESTING = "active stopped paused"
@@ -80,7 +82,6 @@ for _name, (_query, _weight) in {
     "shelve": (servers(RESTING), 1),
     "offload": (servers("shelved"), 5),
     "unshelve": (servers("shelved shelved_offloaded"), 4),
-    "resize": (servers("active stopped"), 1.5),
     "migrate": (servers("active stopped"), 1.5),
     "confirm": (servers("resized"), 4),
     "revert": (servers("resized"), 4),
@@ -103,7 +104,7 @@ def boot(lab, _):
             {"block_device_mapping_v2": [blank], "imageRef": lab.application_image},
             {"block_device_mapping_v2": [root, *[blank] * rng.randint(0, 1)], "imageRef": ""},
             {"imageRef": rng.choice((lab.image, lab.application_image, lab.iso, lab.uefi_image))},
-            {"imageRef": rng.choice(copies or [lab.image])},
+            {"imageRef": rng.choice(copies or [lab.image]), "flavorRef": rng.choice(("42", "ephemeral"))},
             {"max_count": 2} if rng.random() < 0.5 else {"flavorRef": "huge", "max_count": rng.randint(1, 2)},
         )
     )
@@ -127,6 +128,11 @@ def force_delete(lab, server):
 def delete(lab, server):
     lab.kept.release(server, lab.reclaim_s if lab.sql(f"{servers('active stopped')} AND uuid = ?", server) else 0)
     return lab.ask(server, "delete", "DELETE", "")
+
+
+@action(servers("active stopped", more="flavor_id"), 1.5)
+def resize(lab, server, flavor):
+    return lab.act(server, "resize", {"flavorRef": {"42": "84", "84": "42", "ephemeral": "larger"}.get(flavor, "84")})
 
 
 @action(servers("active stopped error", f"NOT {_IS_APPLICATION}"))
@@ -153,7 +159,8 @@ def extend_root_disk(lab, server):
 
 @action(servers("active", _FEW_IMAGES), 0.7)
 def ec2_image(lab, server):
-    lab.ec2("create_image", InstanceId=lab.instance_id(server), Name=f"ami{next(_numbers)}")
+    name = f"ami{next(_numbers)}"
+    lab.ec2("create_image", InstanceId=lab.instance_id(server), Name=name, NoReboot=lab.rng.random() < 0.3)
 
 
 @action(servers("active", f"NOT {_FEW_SERVERS}"), 0.5)
@@ -384,7 +391,7 @@ def run_plan(lab, plan):
 @action(servers(f"{RESTING} error", "uuid IN (SELECT owner FROM instance_tags)"), 2)
 def restore_plan_backup(lab, server):
     path = f"{NOVA0}/servers/{server}/plan-backups"
-    if backups := (lab.send("GET", path) or {}).get("plan_backups"):
+    if backups := (lab.send("GET", path) or {}).get("backups"):
         lab.send("POST", f"{path}/{lab.rng.choice(backups)['id']}/restore", {"volumes": lab.rng.random() < 0.8})
 
 
@@ -406,6 +413,11 @@ def restore_point(lab, point):
 def restore_deleted_server(lab, server, backup):
     lab.history[:] = (one for one in lab.history if one.server != server)  # Its deletion no longer holds.
     lab.command("restore", str(lab.repository), "--backup", backup, "--server", server, "--yes")
+
+
+@action("SELECT id FROM alert_destination", 0.3)
+def test_destination(lab, destination):
+    lab.send("POST", f"{NOVA0}/alert-destinations/{destination}/test")
 
 
 @action(weight=0.5)

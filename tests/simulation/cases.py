@@ -238,7 +238,9 @@ def failed_deletion_after_a_migration():
     FakeVolumeDriver.copy_out = FakeVolumeDriver.__dict__["copy_out"].args[0]  # Only the deletion is to fail.
     cloud.admin.call("POST", f"/volume/v3/volumes/{volume}/action", {"os-migrate_volume": {}})
     wait_until(lambda: not cloud.operations(), cloud.operations, 300, 1)
-    assert not cloud.drivers.fails_once and cloud.sql("SELECT id, migration_status FROM volume") == [(volume, "success")]
+    assert not cloud.drivers.fails_once and cloud.sql("SELECT id, migration_status FROM volume") == [
+        (volume, "success")
+    ]
     assert sum(len(pool.volumes) for pool in cloud.pools().values()) == 1
 
 
@@ -248,6 +250,12 @@ def ten_years():
 
 
 # The simulation must end each of the following cases.
+
+
+def canary():
+    """A seed must notice that cold migrations lose their disks' data."""
+    FakeDriver.export_disk = lambda driver, instance, disk, target, check: target.write_bytes(bytes(512))
+    unattended.main(1)
 
 
 def native_thread():

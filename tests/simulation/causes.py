@@ -26,7 +26,7 @@ CONFLICTS = (
 CONSEQUENCES = (
     "^drain: .* is not empty",
     "^boot-test: the copy could not be restored",
-    "was deleted here at generation|: the volume was deleted",
+    "was deleted here at generation|: the (volume|backup) was deleted",
     "^migrate-server: .* is incomplete",
     "The server could not mirror the volume",
     "see `openstack volume message list`|a volume snapshot failed or was deleted",
@@ -34,7 +34,9 @@ CONSEQUENCES = (
 FAILURES = {
     f"{INJECTED}|The volume's back end failed": DRIVERS,
     "no agent serves 'conductor'|no such agent is known|is unreachable|restarted during the migration": CRASHES,
-    "is not running|the guest resumed before|there is no space for its disk|did not stay up|guest stopped on|blocked by a disk error": {"guest_failures"},
+    "is not running|the guest resumed before|there is no space for its disk|did not stay up|guest stopped on|blocked by a disk error": {
+        "guest_failures"
+    },
     "": OUTAGES | RECOVERIES | {"full_disk"},
 }
 REPAIRS = {

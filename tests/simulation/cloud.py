@@ -73,7 +73,10 @@ class Cloud(Lab):
         self.agents = {}  # It has the latest ComputeHost of each machine.
         self.request_begins = Event()  # A workload sets it.
         self.conductor, self.drivers = conductor.observe(), Drivers()
-        self.causes, self.had_wrong_clock = set(), False  # The names are those of the faults since the cloud was at rest.
+        self.causes, self.had_wrong_clock = (
+            set(),
+            False,
+        )  # The names are those of the faults since the cloud was at rest.
         self._watch_agents()
         self._watch_guests()
         self._watch_copies()
@@ -145,7 +148,9 @@ class Cloud(Lab):
         return json.loads(path.read_text()) if path.exists() else {}
 
     def pools(self):
-        return {one.name: self.agents[one.name].volumes.drivers["fake"] for one in self.hosts if one.name in self.agents}
+        return {
+            one.name: self.agents[one.name].volumes.drivers["fake"] for one in self.hosts if one.name in self.agents
+        }
 
     def in_guest(self, server, act):
         """Let a running guest do something by itself. `act` gets the driver, in the process of the guest's host."""

@@ -86,7 +86,9 @@ class Data:
                 if not files:
                     yield f"the snapshot {id} of {server} is available, but {host} does not have it"
                 copies[id] = files and mark_in(files[0])
-        yield from (self._wrong(f"the copy {id}", mark, self._allowed_in(id)) for id, mark in copies.items() if mark != [])
+        yield from (
+            self._wrong(f"the copy {id}", mark, self._allowed_in(id)) for id, mark in copies.items() if mark != []
+        )
 
     def _allowed(self, id):
         return self._history[id][-1][1] if self._history[id] else ANYTHING

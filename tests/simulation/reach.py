@@ -13,6 +13,7 @@ from pathlib import Path
 TOP = Path(__file__).parents[2]
 COUNTS = Counter()  # A key has a group and a name, such as "step boot.prepare".
 GROUPS = ("operation", "step", "failure", "rollback", "crash point", "crash at", "health check")
+ONLY_SHOWN = ("failure ", "crash at ")  # They need a fault in one rare operation, so a batch may lack some.
 AREAS = {
     "operations": ("controller/conductor/*", "controller/*/operations/*", "controller/workflows/*"),
     "recovery": ("controller/recovery/*",),
@@ -120,7 +121,8 @@ def report(counts, with_functions):
         own = {key.removeprefix(f"{group} "): counts[key] for key in keys if key.startswith(f"{group} ")}
         listed = ", ".join(f"{name} {count}" for name, count in own.items())
         lines.append(f"{group} ({sum(map(bool, own.values()))} of {len(own)}): {listed}")
-    missed = [key for key in keys if not counts[key] and not any(fnmatchcase(key, one) for one in excused)]
+    unreached = [key for key in keys if not counts[key] and not key.startswith(ONLY_SHOWN)]
+    missed = [key for key in unreached if not any(fnmatchcase(key, one) for one in excused)]
     return lines + (_function_report(counts) if with_functions else []), missed
 
 

@@ -62,7 +62,8 @@ def evacuate(cloud, rng):
     host = _lose_host(cloud)
     for (id,) in cloud.sql("SELECT uuid FROM instance WHERE host = ? AND deleted_at IS NULL", host.name):
         if id != cloud.pet:
-            refusal(cloud.admin.call, "POST", f"/v2.1/servers/{id}/action", {"evacuate": {}})
+            refused = refusal(cloud.admin.call, "POST", f"/v2.1/servers/{id}/action", {"evacuate": {}})
+            KERNEL.note(f"evacuates {id}: {refused}")
     gevent.sleep(rng.uniform(0, 10))
     cloud.power_on(host)
     gevent.sleep(rng.uniform(0, 5))
@@ -178,8 +179,9 @@ def accept(cloud, gives_up=False):
                     refusal(example(kind).delete, cloud.admin, owner[1])
             if one["detail"].endswith("the database uses none"):
                 cloud.controller.run("store", "accept", "--choose", KERNEL.rng.choice(one["copies"]), code=None)
-            for copy in one["copies"] if one["state"] == "conflict" else ():  # It refuses the copy that is in use.
-                cloud.controller.run("store", "accept", "--discard", copy, "--yes", code=None)
+            is_unwanted = one["state"] == "conflict" or "owner is unknown" in one["error"]  # A migration has made it.
+            for copy in one["copies"] if is_unwanted else ():  # It refuses the copy that is in use.
+                KERNEL.note(cloud.controller.run("store", "accept", "--discard", copy, "--yes", code=None).stderr)
         is_open = any(one["state"] in ("busy", "missing") or one["error"] for one in differences)
         return not is_open and not cloud.operations()
 
@@ -194,8 +196,11 @@ def _delete(admin, kind, id):
         return
     path = f"/volume/v3/{kind}s/{id}"
     for attachment in admin.call("GET", path)[kind].get("attachments", ()):
-        admin.call("DELETE", f"/v2.1/servers/{attachment['server_id']}/os-volume_attachments/{id}")
-    admin.call("DELETE", path + "?cascade=true" * (kind == "volume"))
+        refusal(admin.call, "DELETE", f"/v2.1/servers/{attachment['server_id']}/os-volume_attachments/{id}")
+    refused = refusal(admin.call, "DELETE", path + "?cascade=true" * (kind == "volume"))
+    query = "SELECT server_id FROM volume_attachment WHERE volume_id = ? AND (boot_index = 0 OR status = 'reserved')"
+    for (server,) in admin.lab.sql(query, id) if refused else ():  # Such a volume cannot be detached.
+        _delete(admin, "server", server)
 
 
 ALL = (restore, restore, promote, promote, promote, evacuate, replace_host, rotate_keys)

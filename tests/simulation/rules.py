@@ -1,7 +1,6 @@
 """The rules for operations, addresses, plans and usage. tests/operations/checker.py has more for a cloud at rest."""
 
 import json
-import re
 
 from nova0.host.volumes.driver import CAPTURE_SNAPSHOT
 from nova0.objects.network.topology import tap_name
@@ -109,10 +108,14 @@ class Rules:
             return
         if state == "done" and (after not in wanted or (row.kind.endswith("migrate") and host == source)):
             KERNEL.fail(f"{row.kind} of {row.subject} is done, and has left it {after} on {host}")
-        also = ["error"] * (row.kind in ERROR_AFTER_ROLLBACK) + ["stopped"] * (before == "paused")  # Its memory is lost.
+        also = ["error"] * (row.kind in ERROR_AFTER_ROLLBACK) + ["stopped"] * (
+            before == "paused"
+        )  # Its memory is lost.
         is_as_before = host == source and after in (before, *also)
         if state == "failed" and operation.undo and not is_past_return and not is_as_before:
-            KERNEL.fail(f"{row.kind} of {row.subject} was rolled back, but {before} on {source} is now {after} on {host}")
+            KERNEL.fail(
+                f"{row.kind} of {row.subject} was rolled back, but {before} on {source} is now {after} on {host}"
+            )
 
     def _verify_addresses(self, operation):
         """Check that a guest which may run has its ports, their addresses and its allocation, unless it is fenced."""
@@ -153,7 +156,11 @@ class Rules:
         failed = "SELECT uuid, kind, subject, error FROM operation WHERE state <> 'done' AND finished_at IS NOT NULL"
         for id, kind, subject, error in self._sql(failed):
             if id not in self._verified and not causes.explains_failure(self._cloud.causes, f"{kind}: {error}"):
-                __import__("os").write(1, f"UNEXPL {sorted(self._cloud.causes)} {kind}: {error}\n".encode()) or KERNEL.fail(f"{kind} of {subject} has failed, which {sorted(self._cloud.causes)} cannot explain: {error}")
+                __import__("os").write(
+                    1, f"UNEXPL {sorted(self._cloud.causes)} {kind}: {error}\n".encode()
+                ) or KERNEL.fail(
+                    f"{kind} of {subject} has failed, which {sorted(self._cloud.causes)} cannot explain: {error}"
+                )
             self._verified.add(id)
 
     def complaints(self):

@@ -95,7 +95,9 @@ class Servers(Administrator):
         # A seed favours some actions and omits others, so that it reaches states which an even mix would undo.
         self._weights = {one: one.weight * rng.choice((0.2, 1, 1, 1, 3)) for one in actions.ACTIONS}
         call("PUT", f"{VOLUMES}/os-quota-sets/{project}", {"quota_set": dict.fromkeys(_QUOTAS, -1)})
-        call("POST", "/v2.1/flavors", {"flavor": {"id": "huge", "name": "huge", "ram": 1, "vcpus": 1, "disk": 10**5}})
+        for id, disk_gb in {"ephemeral": 1, "larger": 2, "huge": 10**5}.items():
+            flavor = {"id": id, "name": id, "ram": 64, "vcpus": 1, "disk": disk_gb, "OS-FLV-EXT-DATA:ephemeral": 1}
+            call("POST", "/v2.1/flavors", {"flavor": flavor})
         self.aggregate = call("POST", "/v2.1/os-aggregates", {"aggregate": {"name": "all"}})["aggregate"]["id"]
         for host in self.host_dirs:
             call("POST", f"/v2.1/os-aggregates/{self.aggregate}/action", {"add_host": {"host": host}})
@@ -133,8 +135,13 @@ class Servers(Administrator):
 
     def upload(self, path, **attributes):
         """Return the ID of a new image after sending its data, or None."""
-        if image := self.send("POST", "/image/v2/images", {"disk_format": "raw", "container_format": "bare"} | attributes):
-            url, headers = f"{self.url}/image/v2/images/{image['id']}/{path}", {"Content-Type": "application/octet-stream"}
+        if image := self.send(
+            "POST", "/image/v2/images", {"disk_format": "raw", "container_format": "bare"} | attributes
+        ):
+            url, headers = (
+                f"{self.url}/image/v2/images/{image['id']}/{path}",
+                {"Content-Type": "application/octet-stream"},
+            )
             return image["id"] if self.session.put(url, bytes(512), headers=headers, timeout=90).ok else None
 
     def delete_volume(self, id):

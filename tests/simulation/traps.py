@@ -51,9 +51,15 @@ def _at_steps(run, name, chance, act):
 
 
 def crash_points(run):
+    """Crash at the points of a quarter of the operations and of the hosts' own points, once each."""
+    armed = {}
+
     def passes(name):
-        group = reach.point_group(name)
-        if _is_chosen("crash", group, chance=0.03 if name.startswith("mesh.") else 0.06 if group != name else 0.3):
+        group, process = reach.point_group(name), KERNEL.current
+        is_armed = armed.setdefault(group, KERNEL.rng.random() < 0.25)
+        is_steady = process.computer.monotonic() - process.started_at > 2
+        if is_armed and is_steady and KERNEL.rng.random() < (0.02 if name.startswith("mesh.") else 0.2):
+            armed[group] = False
             KERNEL.note(f"FAULT crash at {name}")
             reach.COUNTS[f"crash at {group}"] += 1
             os.kill(os.getpid(), signal.SIGKILL)

@@ -56,7 +56,7 @@ class Run(logging.Handler):
                 phase()
             self.settle()
         if rng.random() < 0.2:
-            self.lasting_failure(*rng.choice(faults.lasting(self.cloud)))
+            self.lasting_failure(*rng.choice(faults.lasting(self.cloud)), is_refused=rng.random() < 0.5)
         elif rng.random() < 0.7:
             self.lasting_damage(rng.choice(faults.DAMAGE))
         self.settle()
@@ -77,7 +77,7 @@ class Run(logging.Handler):
         self.settle()
         assert not (is_healthy and cloud.webhook.began), f"a healthy cloud has sent alerts: {cloud.webhook.began}"
         if rng.random() < 0.3:
-            self.lasting_failure(*rng.choice(faults.lasting(cloud)))
+            self.lasting_failure(*rng.choice(faults.lasting(cloud)), is_refused=rng.random() < 0.5)
         elif rng.random() < 0.5:
             self.workload.purge(self.storm)
         self.settle()
@@ -156,10 +156,13 @@ class Run(logging.Handler):
     def calm(self):
         gevent.sleep(PHASE_S)
 
+    def trap(self, trap):
+        self.note_fault(trap.__name__)
+        return trap(self)
+
     def trapped(self, trap):
         def phase():
-            self.note_fault(trap.__name__)
-            with trap(self):
+            with self.trap(trap):
                 gevent.sleep(1.5 * PHASE_S)
                 self.may_work.clear()
 
@@ -172,10 +175,7 @@ class Run(logging.Handler):
             with self.working():
                 gevent.sleep(PHASE_S / 4)
             self.settle()
-            trap = self.rng.choice(traps.ALL) if self.rng.random() < 0.3 else None
-            if trap:
-                self.note_fault(trap.__name__)
-            with trap(self) if trap else nullcontext():
+            with self.trap(self.rng.choice(traps.ALL)) if self.rng.random() < 0.3 else nullcontext():
                 self.cloud.skip(self.rng.choice((1, 1, 1, 8)) * faults.DAY_S)
             self.settle()
 
@@ -195,18 +195,20 @@ class Run(logging.Handler):
         self.overlap([(faults.power_cut, one, 0, self.rng.uniform(1, 150)) for one in self.cloud.machines])
 
     def recovery(self):
-        action = self.rng.choice(recoveries.ALL)
+        action = self.rng.choice([*recoveries.ALL, *[recoveries.evacuate] * 3 * (self.kind is Servers)])
         wait_until(self.cloud.is_connected, "all machines are connected", RECOVERY_S, 2)
         self.need_standby()
         KERNEL.note(f"FAULT {action.__name__} begins")
         self.note_fault(action.__name__)
-        action(self.cloud, self.rng)
+        is_trapped = action is recoveries.evacuate and self.kind is Servers and self.rng.random() < 0.5
+        with self.trap(traps.failing_drivers) if is_trapped else nullcontext():
+            action(self.cloud, self.rng)
 
     def need_standby(self):
         if not self.cloud.has_standby:
             self.cloud.add_standby(self.cloud.standby)
 
-    def lasting_failure(self, fault, machine):
+    def lasting_failure(self, fault, machine, is_refused=False):
         webhook = self.cloud.webhook
         self.need_standby()  # It reports the failures of the controller.
 
@@ -217,7 +219,13 @@ class Run(logging.Handler):
 
         self.wait_for_alerts(must_end=True)
         before, what = len(webhook.began), f"an alert about {fault.__name__} on {machine.name}"
-        self.apply(fault, machine, lambda: wait_until(is_reported, what, ALERT_S, 1))
+
+        def await_alert():
+            if is_refused:  # The alert must then arrive when the destination works again.
+                self.apply(faults.failing_destination, machine, lambda: gevent.sleep(self.rng.uniform(60, 200)))
+            wait_until(is_reported, what, ALERT_S * (2 if is_refused else 1), 1)
+
+        self.apply(fault, machine, await_alert)
 
     def lasting_damage(self, fault):
         self.note_fault(fault.__name__)
@@ -263,7 +271,8 @@ class Run(logging.Handler):
 
     def unexplained_issues(self, allowed):
         """Return the health issues, except those of the allowed checks whose alerts have arrived."""
-        allowed = (*allowed, *["retention"] * self.cloud.had_wrong_clock)
+        # Retention makes up for a wrong clock, or for days without a controller, at four times the real pace.
+        allowed = (*allowed, *["retention"] * bool(self.cloud.had_wrong_clock or KERNEL.skipped_s))
         alerted = {(one["host"], one["server"]) for one in self.cloud.webhook.open.values() if one["check"] in allowed}
         return [one for one in self.cloud.issues() if (one["host"], one["server"]) not in alerted]
 

@@ -368,7 +368,7 @@ class FakeDriver(Driver):
         if guest.power == power:
             return
         if power == PowerState.RUNNING and guest.power not in (PowerState.PAUSED, PowerState.SUSPENDED):
-            guest.boots, guest.exits = guest.boots + 1, Exits()
+            guest.boots, guest.exits, guest.frozen, guest.mirrors = guest.boots + 1, Exits(), False, {}
         guest.power, guest.reason, guest.migration = power, reason, migration
         self._consoles.changed(uuid, power)
         self._save()
