@@ -163,7 +163,7 @@ def ec2_image(lab, server):
     lab.ec2("create_image", InstanceId=lab.instance_id(server), Name=name, NoReboot=lab.rng.random() < 0.3)
 
 
-@action(servers("active", f"NOT {_FEW_SERVERS}"), 0.5)
+@action(servers("active", _HAS_VOLUME), 0.3)
 def terminate(lab, server):
     lab.kept.release(server)
     lab.ec2("terminate_instances", InstanceIds=[lab.instance_id(server)])

@@ -17,7 +17,7 @@ CONFLICTS = (
     "was cancelled|was aborted|was enabled again",
     "No valid host was found",
     r"Cannot '\S+' instance \S+ while|status must be .* but current status is",
-    r"Instance \S+ could not be found",
+    r"Instance \S+ could not be found|it was deleted in the meantime",
     "another request stopped it|was changed by another request|Nothing was changed$",
     "is suspended, and cannot be notified",
     "`nova0 restore PATH` was interrupted",  # A plan's test gives way to a request, and removes its files.
@@ -25,7 +25,7 @@ CONFLICTS = (
 # These failures only follow from that of another operation, which must have its own explanation.
 CONSEQUENCES = (
     "^drain: .* is not empty",
-    "^boot-test: the copy could not be restored",
+    "^boot-test: .*(could not be restored|does not start)",
     "was deleted here at generation|: the (volume|backup) was deleted",
     "^migrate-server: .* is incomplete",
     "The server could not mirror the volume",
@@ -34,9 +34,8 @@ CONSEQUENCES = (
 FAILURES = {
     f"{INJECTED}|The volume's back end failed": DRIVERS,
     "no agent serves 'conductor'|no such agent is known|is unreachable|restarted during the migration": CRASHES,
-    "is not running|the guest resumed before|there is no space for its disk|did not stay up|guest stopped on|blocked by a disk error": {
-        "guest_failures"
-    },
+    "is not running|the guest resumed before|guest stopped on|did not stay up": {"guest_failures"},
+    "there is no space for its disk|blocked by a disk error": {"guest_failures"},
     "": OUTAGES | RECOVERIES | {"full_disk"},
 }
 REPAIRS = {

@@ -11,9 +11,11 @@ import struct
 from collections import defaultdict
 
 from nova0.controller.conductor.base import Done
+from nova0.host.operations import prepare
 from nova0.host.virt.fake import FakeDriver
 from nova0.host.virt.fake_guest import FakeMirrors
 from nova0.host.volumes.fake import CLUSTER, FakeVolumeDriver
+from nova0.objects.backup import ROOT_DEVICE
 from nova0.objects.instance import storage_of
 from nova0.objects.states import PowerState
 from nova0.objects.volume import Source
@@ -57,6 +59,7 @@ class Data:
         self._handled = set()
         self.in_pools = {}  # The key has a volume's ID in its pool, and a snapshot's ID or None.
         self._give_volumes_contents()
+        self._create_disks_from_images()
         self._let_guests_write()
         self._cloud.conductor.before_step.append(self._before_step)
         self._cloud.conductor.after_step.append(self._after_step)
@@ -80,7 +83,7 @@ class Data:
         for (id,) in sql("SELECT id FROM image WHERE status = 'active' AND deleted_at IS NULL AND size > 0"):
             copies[id] = mark_in(client.controller_dir / "images" / id)
         for id, server, host, contents in sql(_SERVER_SNAPSHOTS):
-            for name in json.loads(contents).get("disks", {}).values():
+            if name := json.loads(contents).get("disks", {}).get(ROOT_DEVICE):
                 folders = client.disk(host, server).parent, client.host_dirs[host] / "instances" / server
                 files = [one for folder in folders for one in folder.rglob(f"{name}.snapshot")]
                 if not files:
@@ -149,6 +152,18 @@ class Data:
                 self._copies[copy] = self._copies.get(data["snapshot_id"], ("", 0, 0))
             else:
                 self._copies[copy] = row.subject, self._copies.get(copy, ("", KERNEL.now))[1], KERNEL.now
+
+    def _create_disks_from_images(self):
+        create = prepare.prepare
+
+        def with_contents(guests, instance, *more):
+            created = create(guests, instance, *more)
+            mark = not instance.root_volume and mark_in(self._client.controller_dir / "images" / instance.image.id)
+            if mark and not mark_in(disk := guests.disk(instance.uuid, instance.disk)):
+                disk.write_bytes(mark.ljust(CLUSTER))
+            return created
+
+        prepare.prepare = with_contents
 
     def _let_guests_write(self):
         become = FakeDriver._become

@@ -170,9 +170,9 @@ class Servers(Administrator):
     def fail_new_version(self, server, image):
         """Let the program of an updated container exit while the update watches it."""
         watching = "SELECT 1 FROM operation WHERE subject = ? AND step = 'watch' AND finished_at IS NULL"
+        restarts = self.rng.random() < 0.5
         for _ in range(20):
             if self.sql(watching, f"update:{server}"):
-                restarts = self.rng.random() < 0.5
                 return self.cloud.in_guest(server, lambda driver: driver.exit_program(server, 1, restarts=restarts))
             gevent.sleep(0.25)
 
