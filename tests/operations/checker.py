@@ -61,8 +61,8 @@ def _differ(what: str, found: Iterable[Any], wanted: Iterable[Any]) -> Iterator[
 def _history(cloud: Client, servers: dict[str, Any]) -> Iterator[str]:
     """What was acknowledged ran once and was notified; what was refused was not done."""
     notified: dict[str, list[str]] = {}
-    recent = cloud.sql("SELECT event_type, payload FROM outbox ORDER BY id DESC LIMIT ?", 10 * len(cloud.history) + 30)
-    for event_type, text in reversed([one for one in recent if one[0].startswith("instance.")]):
+    query = "SELECT event_type, payload FROM outbox WHERE event_type LIKE ? ORDER BY id DESC LIMIT ?"
+    for event_type, text in reversed(cloud.sql(query, "instance.%", 10 * len(cloud.history) + cloud.other_events)):
         notified.setdefault(json.loads(text)["payload"]["nova_object.data"]["request_id"], []).append(
             event_type.rpartition(".")[2]
         )

@@ -46,6 +46,7 @@ class Client:
     shared: Path | None = None  # the shared_storage_path of those that have one
     flavors = ("42", "84")
     marks_disks = False  # each root disk holds its server's id and name
+    other_events = 30  # This many notifications may belong to operations that `history` lacks.
     pause_s, timeout_s = 0.005, 60.0  # of waiting
 
     def __init__(self) -> None:

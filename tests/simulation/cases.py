@@ -15,11 +15,13 @@ from nova0.agents.conductor import ConductorAgent
 from nova0.cli import asking
 from nova0.controller.compute.operations.boot import Boot
 from nova0.controller.conductor.operation import RetryAfter
+from nova0.controller.workflows.copy_server import CopyServer
 from nova0.host.virt.fake import FakeDriver
 from nova0.host.volumes.fake import FakeVolumeDriver
 from nova0.objects.states import PowerState
 from tests.contract import declared
 from tests.faults import writers
+from tests.operations.cases import LIVE
 from tests.simulation import crashes, decade, faults, recoveries, unattended
 from tests.simulation.cloud import Cloud
 from tests.simulation.faults import DAY_S
@@ -123,6 +125,25 @@ def promotion_during_a_boot():
     cloud.controller = cloud.standby
     recoveries.accept(cloud)
     assert cloud.status_of(id) == "ACTIVE" and [list(cloud.guests(one)) for one in cloud.hosts] == [[id], []]
+
+
+def restore_during_a_copy():
+    """A restored database continued a copy that had finished since the backup, and the new server ran twice."""
+    cloud, may_continue, create = _started(), [], CopyServer.create_server
+    CopyServer.create_server = lambda self: create(self) if may_continue else RetryAfter(seconds=0.1)
+    body = {"server_id": cloud.admin.need("servers"), "name": "copy"}
+    cloud.admin.call("POST", "/nova0/v1/operations/copy-server", body)
+    wait_until(lambda: len(cloud.operations()) == 1, "the source's image is complete")
+    cloud.controller.run("backup", place := str(cloud.folder / "backup.tar"))
+    may_continue.append(True)
+    wait_until(lambda: not cloud.operations())
+    [(id,)] = cloud.sql("SELECT uuid FROM instance WHERE name = 'copy'")
+    cloud.admin.call("POST", f"/v2.1/servers/{id}/action", {"os-migrateLive": LIVE})
+    wait_until(lambda: not cloud.operations())
+    cloud.controller.run("restore", place, "--yes")
+    wait_until(lambda: cloud.is_connected() and not cloud.operations())
+    recoveries.accept(cloud)
+    assert cloud.status_of(id) == "ACTIVE" and sum(id in cloud.guests(one) for one in cloud.hosts) == 1
 
 
 def promotion_after_an_alert():

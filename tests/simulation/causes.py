@@ -19,7 +19,7 @@ CONFLICTS = (
     r"Cannot '\S+' instance \S+ while|status must be .* but current status is",
     r"Instance \S+ could not be found|it was deleted in the meantime",
     "another request stopped it|was changed by another request|Nothing was changed$",
-    "is suspended, and cannot be notified",
+    "is suspended, and cannot be notified|is no longer reserved for the server",
     "`nova0 restore PATH` was interrupted",  # A plan's test gives way to a request, and removes its files.
 )
 # These failures only follow from that of another operation, which must have its own explanation.

@@ -68,6 +68,8 @@ def evacuate(cloud, rng):
     cloud.power_on(host)
     gevent.sleep(rng.uniform(0, 5))
     cloud.controller.run("fence", "--undo", host.name)
+    if cloud.sql("SELECT 1 FROM kept_copy"):  # A user has restored a server of that host, whose old guest is kept.
+        accept(cloud)
 
 
 def replace_host(cloud, rng):
@@ -197,7 +199,7 @@ def _delete(admin, kind, id):
     path = f"/volume/v3/{kind}s/{id}"
     for attachment in admin.call("GET", path)[kind].get("attachments", ()):
         refusal(admin.call, "DELETE", f"/v2.1/servers/{attachment['server_id']}/os-volume_attachments/{id}")
-    refused = refusal(admin.call, "DELETE", path + "?cascade=true" * (kind == "volume"))
+    refused = refusal(admin.call, "DELETE", path + "?cascade=true&force=true" * (kind == "volume"))
     query = "SELECT server_id FROM volume_attachment WHERE volume_id = ? AND (boot_index = 0 OR status = 'reserved')"
     for (server,) in admin.lab.sql(query, id) if refused else ():  # Such a volume cannot be detached.
         _delete(admin, "server", server)

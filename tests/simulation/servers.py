@@ -46,7 +46,7 @@ CHOICES = {
 class Administrator(Client):
     """Uses a simulated cloud with the client of tests/operations."""
 
-    pause_s = 0.5
+    pause_s, other_events = 0.5, 1000
 
     def __init__(self, cloud, rng):
         super().__init__()

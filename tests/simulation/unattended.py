@@ -236,8 +236,8 @@ class Run(logging.Handler):
         """Wait until each health issue has its alert. With `must_end`, all other alerts must have ended too."""
 
         def differences():
-            issues = {(one["host"], one["server"]) for one in self.cloud.issues()}
-            alerts = {(one["host"], one["server"]): one["what"] for one in self.cloud.webhook.open.values()}
+            issues = {_subject(one) for one in self.cloud.issues()}
+            alerts = {_subject(one): one["what"] for one in self.cloud.webhook.open.values()}
             unended = [f"the end of {what}" for key, what in alerts.items() if must_end and key not in issues]
             return unended + [f"an alert about {key}" for key in sorted(issues - alerts.keys())]
 
@@ -273,8 +273,12 @@ class Run(logging.Handler):
         """Return the health issues, except those of the allowed checks whose alerts have arrived."""
         # Retention makes up for a wrong clock, or for days without a controller, at four times the real pace.
         allowed = (*allowed, *["retention"] * bool(self.cloud.had_wrong_clock or KERNEL.skipped_s))
-        alerted = {(one["host"], one["server"]) for one in self.cloud.webhook.open.values() if one["check"] in allowed}
-        return [one for one in self.cloud.issues() if (one["host"], one["server"]) not in alerted]
+        alerted = {_subject(one) for one in self.cloud.webhook.open.values() if one["check"] in allowed}
+        return [one for one in self.cloud.issues() if _subject(one) not in alerted]
+
+
+def _subject(issue):
+    return issue["server"] or issue["host"]
 
 
 def main(seed):

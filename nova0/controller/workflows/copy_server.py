@@ -8,6 +8,7 @@ from contextlib import suppress
 from msgspec.structs import replace
 
 from nova0.controller.compute import create, server_snapshots
+from nova0.controller.compute.hosts import outdated_servers
 from nova0.controller.compute.operations.snapshot import Snapshot
 from nova0.controller.conductor import cancellation
 from nova0.controller.conductor.base import Done, Failed, RetryAfter
@@ -120,7 +121,9 @@ class CopyServer(Workflow[CopyState]):
         def commit() -> None:
             with suppress(Conflict):  # The snapshot has already ended.
                 cancellation.cancel(self.state.snapshot, "the copy was cancelled")
-            if (server := InstanceRow.one("uuid", self.state.server_id)) and server.deleted_at is None:
+            server = InstanceRow.one("uuid", self.state.server_id)
+            # After a restore of the database, the copy may be complete and in use.
+            if server and server.deleted_at is None and not outdated_servers.is_marked(server.uuid):
                 server_actions.begin("forceDelete", server.uuid, server_actions.system_context(server))
             self._delete_image()
 
@@ -146,6 +149,8 @@ class CopyServer(Workflow[CopyState]):
         state, spec = self.state, self.state.spec
         if InstanceRow.one("uuid", state.server_id):  # The step is being repeated after a restart.
             return
+        if outdated_servers.is_marked(state.server_id):
+            raise Failed("the database was restored. If the copy exists, `nova0 store accept --adopt` adds it")
         snapshot = OperationRow.known("uuid", state.snapshot)
         image_id, source = Snapshot.state_of(snapshot).image_id, InstanceRow.known("uuid", snapshot.subject)
         if source.deleted_at is not None:

@@ -9,7 +9,7 @@ Call these functions in a transaction.
 from __future__ import annotations
 
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.db.operation_tables import UNFINISHED, FactRow
+from nova0.controller.db.operation_tables import UNFINISHED, FactRow, OperationRow
 from nova0.controller.db.sql.connection import DATABASE
 
 _PREFIX = "outdated server "
@@ -24,6 +24,9 @@ def mark_unfinished() -> None:
     query = f"SELECT subject FROM operation WHERE state IN {UNFINISHED} AND subject IN (SELECT uuid FROM instance)"  # noqa: S608
     for (uuid,) in DATABASE.rows(query):
         mark(uuid)
+    for (data,) in DATABASE.rows(f"SELECT data FROM operation WHERE state IN {UNFINISHED}"):  # noqa: S608
+        if uuid := OperationRow.data.python_value(data).get("server_id"):  # A workflow may have created or moved it.
+            mark(uuid)
 
 
 def is_marked(uuid: str) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TypeVar
 
+from nova0.controller.compute.hosts import outdated_servers
 from nova0.controller.compute.operations.recover import Recover
 from nova0.controller.conductor import instance_actions
 from nova0.controller.conductor.base import Done, Failed, RetryAfter
@@ -63,6 +64,8 @@ class CopyWorkflow(Workflow[StateT]):
     def remove(self) -> Done | RetryAfter:
         """Delete the server and the volumes, and wait until they are gone."""
         state, store = self.state, self.context.store
+        if not self.starts_server and store.read(lambda: outdated_servers.is_marked(state.server_id)):
+            return Done()  # The database was restored, so the copy may be complete and in use.
         if state.removing_since is None:
             self.write(lambda: discard([state.server_id], state.volume_ids))
             state.stage, state.removing_since = "removing the copy", store.clock.now()
