@@ -21,7 +21,6 @@ from nova0.host.volumes.fake import FakeVolumeDriver
 from nova0.objects.states import PowerState
 from tests.contract import declared
 from tests.faults import writers
-from tests.operations.cases import LIVE
 from tests.simulation import crashes, decade, faults, recoveries, unattended
 from tests.simulation.cloud import Cloud
 from tests.simulation.faults import DAY_S
@@ -138,7 +137,7 @@ def restore_during_a_copy():
     may_continue.append(True)
     wait_until(lambda: not cloud.operations())
     [(id,)] = cloud.sql("SELECT uuid FROM instance WHERE name = 'copy'")
-    cloud.admin.call("POST", f"/v2.1/servers/{id}/action", {"os-migrateLive": LIVE})
+    cloud.admin.call("POST", f"/v2.1/servers/{id}/action", {"rebuild": {"imageRef": cloud.admin.need("images")}})
     wait_until(lambda: not cloud.operations())
     cloud.controller.run("restore", place, "--yes")
     wait_until(lambda: cloud.is_connected() and not cloud.operations())

@@ -16,8 +16,8 @@ CONFLICTS = (
     "superseded by",
     "was cancelled|was aborted|was enabled again",
     "No valid host was found",
-    r"Cannot '\S+' instance \S+ while|status must be .* but current status is",
-    r"Instance \S+ could not be found|it was deleted in the meantime",
+    r"Cannot '\S+' instance |status must be .* but current status is",
+    r"Instance \S+ could not be found|deleted (in the meantime|during the migration)",
     "another request stopped it|was changed by another request|Nothing was changed$",
     "is suspended, and cannot be notified|is no longer reserved for the server",
     "`nova0 restore PATH` was interrupted",  # A plan's test gives way to a request, and removes its files.
