@@ -13,14 +13,15 @@ from tests.simulation.faults import DAY_S
 NOVA0, VOLUMES = "/nova0/v1", "/volume/v3"
 MAX_SERVERS, MAX_VOLUMES, MAX_COPIES = 5, 7, 4
 EXPIRY_S = 2 * DAY_S
-_LIVE = "FROM instance AS i WHERE deleted_at IS NULL AND name LIKE 's%'"
+_OWNED = "project_id IN (SELECT id FROM project) AND name IS NOT 'pet'"  # Boot tests and migrations have no project.
+_LIVE = f"FROM instance AS i WHERE deleted_at IS NULL AND {_OWNED}"
 _OWN_IMAGES = "FROM image WHERE deleted_at IS NULL AND name = 'copy'"
 _FEW_SERVERS = f"(SELECT count(*) {_LIVE}) < {MAX_SERVERS}"
 _FEW_VOLUMES = f"(SELECT count(*) FROM volume) < {MAX_VOLUMES}"
 _FEW_IMAGES = f"(SELECT count(*) {_OWN_IMAGES}) < {MAX_COPIES}"
 _HAS_VOLUME = "uuid IN (SELECT server_id FROM volume_attachment)"
 _IS_APPLICATION = "spec LIKE '%img_oci_config%'"
-_FREE = "(SELECT id FROM volume WHERE status = 'available' AND name IS NOT 'pet' ORDER BY created_at DESC LIMIT 1)"
+_FREE = f"(SELECT id FROM volume WHERE status = 'available' AND {_OWNED} ORDER BY created_at DESC LIMIT 1)"
 _ITS_DATA = "(SELECT volume_id FROM volume_attachment WHERE server_id = uuid AND boot_index IS NOT 0 ORDER BY id)"
 _OWN = "name = 'copy'"
 _numbers = itertools.count()
@@ -55,7 +56,7 @@ def servers(states, condition="TRUE", more=""):
 def volumes(statuses, condition="TRUE", more=""):
     listed = ", ".join(f"'{one}'" for one in statuses.split())
     return (
-        f"SELECT id{more and ', '}{more} FROM volume WHERE name IS NOT 'pet' AND status IN ({listed}) AND {condition}"
+        f"SELECT id{more and ', '}{more} FROM volume WHERE {_OWNED} AND status IN ({listed}) AND {condition}"
     )
 
 

@@ -145,6 +145,19 @@ def restore_during_a_copy():
     assert cloud.status_of(id) == "ACTIVE" and sum(id in cloud.guests(one) for one in cloud.hosts) == 1
 
 
+def restore_after_a_failed_deletion():
+    """A restore took a server for lost whose guest the hypervisor had refused to remove, and it then ran twice."""
+    cloud = _started()
+    id = cloud.admin.need("servers")
+    cloud.controller.run("backup", "--all", place := str(cloud.folder / "backups"))
+    [host] = (one for one in cloud.hosts if id in cloud.guests(one))
+    with faults.broken_driver(cloud, host, None):
+        cloud.admin.call("DELETE", f"/v2.1/servers/{id}")
+        wait_until(lambda: cloud.status_of(id) == "ERROR")
+        done = cloud.controller.run("restore", place, "--server", id, "--yes", code=1)
+    assert not cloud.sql("SELECT 1 FROM operation WHERE kind = 'recover'"), done.stdout + done.stderr
+
+
 def promotion_after_an_alert():
     """The standby's alert about its controller got no closing message after a promotion."""
     cloud = _started()

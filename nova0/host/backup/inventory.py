@@ -6,7 +6,7 @@ from itertools import islice
 
 import msgspec
 
-from nova0.host.guests.guests import Guests
+from nova0.host.guests.guests import OFF, Guests
 from nova0.host.volumes.volumes import Volumes
 from nova0.objects.network.topology import without_rules
 from nova0.objects.recovery import PAGE_SIZE, ServerCopy, VolumeCopy
@@ -15,11 +15,12 @@ MAX_PAGE_BYTES = 2 << 20
 
 
 def servers(guests: Guests, after: str | None) -> list[ServerCopy]:
-    """Return the next page of guests in the order of their IDs, without those that are being deleted."""
+    """Return the next page of guests in the order of their IDs, without those that are off and being deleted."""
     page: list[ServerCopy] = []
     size = 0
     for guest in sorted(guests.all(), key=lambda guest: guest.uuid):
-        if guest.uuid <= (after or "") or guests.records.deleted_at_generation(guest.uuid) >= guest.generation:
+        is_deleted = guests.records.deleted_at_generation(guest.uuid) >= guest.generation
+        if guest.uuid <= (after or "") or (is_deleted and guest.power_state in OFF):
             continue
         instance = None
         if record := guests.records.get(guest.uuid):
