@@ -13,11 +13,12 @@ from msgspec import field
 
 from nova0.controller.compute.instance_view import plan
 from nova0.controller.compute.operations.staged import StagedOperation, StagedState
-from nova0.controller.conductor.operation import Commit, Done, message_of, record_fault, set_instance
+from nova0.controller.conductor.operation import Commit, Done, Failed, message_of, record_fault, set_instance
 from nova0.controller.db.compute_tables import InstanceRow, spec_columns
 from nova0.controller.network import published_names
 from nova0.controller.scheduler.request import Request
 from nova0.controller.servers import server_actions
+from nova0.controller.volume.servers import exports
 from nova0.objects.devices import FirmwareState
 from nova0.objects.fields import STRIDE
 from nova0.objects.image import ImageRef
@@ -84,8 +85,23 @@ class Replacement(StagedOperation[ReplacementStateT]):
 
         return self.context.store.read(closure)
 
+    def begin(self) -> Done:
+        begun = super().begin()
+        self.check_volume_hosts()
+        return begun
+
+    def check_volume_hosts(self) -> None:
+        """Raise Failed while the server is unchanged if the new guest could not start without the host of a volume."""
+        is_down = self.context.liveness.is_down
+        if self.runs and (volume_id := self.context.store.read(lambda: exports.unreachable(self.uuid, is_down))):
+            raise Failed(
+                f"the host of volume {volume_id} is unreachable, so the server could not start; the server is "
+                "unchanged: try again when that host is up"
+            )
+
     def check_image(self) -> Done:
         """Before `begin`, and before the request is answered: another image must pass the scheduler's filters."""
+        self.check_volume_hosts()
         row, host = self.placed()
         request = self.context.store.read(lambda: Request.of(row))
         self.changes(row, self.state)

@@ -65,6 +65,15 @@ def _wrapped_key(volume_id: str) -> str | None:
     return keys.wrapped(row.key_id) if row and row.key_id else None
 
 
+def unreachable(uuid: str, is_down: IsDown) -> str | None:
+    """Return the ID of a volume of this server whose host is down. A fenced host is lost, and does not count."""
+    for attachment in VolumeAttachmentRow.where("server_id = ?", uuid):
+        host = HostRow.one("host", VolumeRow.known("id", attachment.volume_id).host or "")
+        if host and not host.forced_down and is_down(host.host):
+            return attachment.volume_id
+    return None
+
+
 def _grant(host: str, uuid: str, attachment_id: str) -> tuple[str, str]:
     """The volume's id and the export's name."""
     server, attachment = InstanceRow.one("uuid", uuid), VolumeAttachmentRow.one("id", attachment_id)
