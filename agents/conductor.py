@@ -30,6 +30,7 @@ from nova0.controller.network.physical import leases
 from nova0.controller.network.routing import views as routers
 from nova0.controller.network.wireguard import underlay, vpns
 from nova0.controller.scheduler.hosts import claims
+from nova0.controller.volume import snapshots as volume_snapshots
 from nova0.controller.volume.scheduler import takeover
 from nova0.controller.volume.servers import exports
 from nova0.mesh.errors import BadArguments, Busy, MeshError, NotAllowed
@@ -347,6 +348,13 @@ class ConductorAgent(ConductorAPI):
         takeover.take_over(self.store, self.controller.liveness.is_alive, is_down)
         exports.withdraw_of_evicted(self.store, bus.evicted_hosts())
         return f"still pending: {self.controller.removals.deliver_volume_calls()}"
+
+    @every(30)
+    def retry_snapshot_deletions(self) -> str:
+        """Volume snapshots that could not be deleted are deleted when their host is up and has space again."""
+        is_down = self.controller.liveness.is_down
+        is_due = self.store.read(lambda: volume_snapshots.due_for_deletion(is_down))
+        return f"retried: {self.store.write(lambda: volume_snapshots.retry_deletions(is_down)) if is_due else 0}"
 
     def _after(self, seconds: int | None, vm_state: VmState, action: str) -> str:
         return OFF if seconds is None else timeouts.act_on_resting(self.store, vm_state, seconds, action)

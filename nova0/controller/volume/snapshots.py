@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from nova0.controller.context import RequestContext
+from nova0.controller.db.base_table import new_id, now
+from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import NotFound
 from nova0.controller.volume import quotas, types, work
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
+
+FIRST_RETRY_S, MAX_RETRY_S = 15, 86_400
 
 
 def get(snapshot_id: str, context: RequestContext) -> VolumeSnapshotRow:
@@ -70,3 +76,22 @@ def delete(row: VolumeSnapshotRow, context: RequestContext, *, force: bool = Fal
         work.refuse_while_copied(row)
     work.change(row, status="deleting")
     work.begin("snapshot.delete", row, context, snapshot_id=row.id)
+
+
+def due_for_deletion(is_down: Callable[[str], bool]) -> list[VolumeSnapshotRow]:
+    """Return the snapshots whose deletion has failed and is to be tried again. The pause doubles with each failure."""
+    due = []
+    for row in VolumeSnapshotRow.where("status = 'error_deleting'"):
+        failed = OperationRow.where("subject = ? AND kind = 'snapshot.delete' AND state = 'failed'", row.volume_id)
+        failures = sum(one.data["snapshot_id"] == row.id for one in failed)
+        is_due = failures and abs(now() - (row.updated_at or 0)) >= min(FIRST_RETRY_S << failures - 1, MAX_RETRY_S)
+        if is_due and not is_down(VolumeRow.known("id", row.volume_id).host or ""):
+            due.append(row)
+    return due
+
+
+def retry_deletions(is_down: Callable[[str], bool]) -> int:
+    """Delete those snapshots again, and return their number. nova0's own snapshots have no user who would do that."""
+    for row in (due := due_for_deletion(is_down)):
+        delete(row, RequestContext(request_id=f"req-{new_id()}", user_id=row.user_id), force=True)
+    return len(due)
