@@ -76,7 +76,7 @@ class VolumeOperation(Operation[VolumeStateT]):
     failed: ClassVar[str] = "error"  # the status that follows them then
     overwrites: ClassVar[bool] = False  # its `act` destroys the volume's bytes
 
-    def order(self) -> Done:
+    def order(self) -> Done | RetryAfter:
         return Done(commit=self.raise_generation)
 
     def _call_failed(self, host: str, method: str, error: MeshError) -> None:

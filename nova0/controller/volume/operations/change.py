@@ -59,7 +59,12 @@ class Extend(Change[ExtendState]):
     during = ("extending",)
     failed = "error_extending"
 
-    def order(self) -> Done:
+    def order(self) -> Done | RetryAfter:
+        if self.context.liveness.is_down(
+            host := self.volume().host or ""
+        ):  # A failure in `act` leaves the size in doubt.
+            return self.later(HostSilent(f"{host} is unreachable"))
+
         def commit() -> None:
             pool_selection.choose(self.stored(), lambda _: True)
             self.raise_generation()
