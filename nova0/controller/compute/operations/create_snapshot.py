@@ -81,5 +81,6 @@ def await_volume_snapshots(operation: ServerOperation, ids: list[str]) -> RetryA
     """Return a delay while the volume snapshots are being taken. Raise Failed if one of them has failed."""
     statuses = operation.context.store.read(lambda: snapshot_images.statuses(ids))
     if statuses - {"creating", "available"}:
-        raise Failed("a volume snapshot failed or was deleted: see `openstack volume message list`")
+        cause = operation.context.store.read(lambda: snapshot_images.cause_of_failure(ids))
+        raise Failed(f"a volume snapshot failed or was deleted: {cause}")
     return RetryAfter(seconds=VOLUME_POLL_INTERVAL_S, at_work=True) if "creating" in statuses else None

@@ -14,6 +14,7 @@ from nova0.controller.errors import Conflict
 from nova0.controller.servers import block_devices
 from nova0.controller.volume import attachments, snapshots
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
+from nova0.controller.volume.type_tables import VolumeMessageRow
 from nova0.objects.capabilities import CONTAINER, vm_mode
 from nova0.objects.states import VmState
 
@@ -74,6 +75,12 @@ def begin(ids: list[str], context: RequestContext) -> None:
 
 def statuses(ids: list[str]) -> set[str]:
     return {row.status if (row := VolumeSnapshotRow.one("id", id)) else "deleted" for id in ids}
+
+
+def cause_of_failure(ids: list[str]) -> str:
+    """Return the user message about the first of these snapshots that has one."""
+    found = (one.text for id in ids for one in VolumeMessageRow.where("resource_id = ? ORDER BY created_at DESC", id))
+    return next(found, "see `openstack volume message list`")
 
 
 def drop(ids: list[str], context: RequestContext) -> None:
