@@ -7,7 +7,7 @@ Example:
 
 import argparse
 
-from nova0.cli import nouns
+from nova0.cli import nouns, terminal
 from nova0.cli.output import Result
 
 JSON = True
@@ -20,9 +20,17 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.failure import Failure
     from nova0.cli.volumes import volumes
 
     cloud = Cloud.of(args)
-    id = nouns.VOLUME.find(cloud, args.volume)["id"]
-    now = volumes.follow(cloud, args, ("POST", f"/volumes/{id}/action"), {"os-extend": {"new_size": args.size}}, id)
+    path = f"/volumes/{(id := nouns.VOLUME.find(cloud, args.volume)['id'])}"
+    answer = cloud.ask("POST", volumes.SERVICE, f"{path}/action", json={"os-extend": {"new_size": args.size}})
+    try:
+        now = volumes.outcome(cloud, args, answer, id)
+    except Failure as failure:
+        now = cloud.get(volumes.SERVICE, path)["volume"]
+        if (now["status"], now["size"]) != ("in-use", args.size):
+            raise
+        terminal.complain(failure.message.rpartition("extend volume: ")[2])  # Only a guest lacks the new size.
     return Result(now, f"{args.volume} is extended to {args.size} GiB")
