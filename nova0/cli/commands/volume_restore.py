@@ -32,7 +32,9 @@ def run(args: argparse.Namespace) -> Result:
     if args.over and args.type:
         raise Failure("--type applies only to a new volume and cannot be combined with --over", code=2)
     cloud = Cloud.of(args)
-    backup = nouns.BACKUP.find(cloud, args.backup)
+    listed = list(cloud.pages(volumes.SERVICE, "/backups/detail", "backups"))
+    usable = [one for one in listed if one["name"] == args.backup and one["status"] != "error"]
+    backup = nouns.chosen(usable or listed, args.backup, "backup")  # A failed attempt may have the same name.
     name = args.over or args.name or volumes.name_of(backup)
     if args.over:
         id = nouns.VOLUME.find(cloud, args.over)["id"]
