@@ -57,7 +57,8 @@ def run(args: argparse.Namespace) -> int:
     moving.service_of(cloud, args.host)  # It suggests a name if the host is unknown.
     operation = workflows.start(cloud, "drain", {"host": args.host, "restart": args.restart})
     moving.report(args, map(outcome, workflows.results(cloud, operation, quiet=args.json))).show(args.json)
-    host_dependencies.warn(cloud, about={args.host, *(one["id"] for one in operation["results"])})
+    # A server that has stayed would be advised to move its volume to the drained host.
+    host_dependencies.warn(cloud, about={args.host, *(one["id"] for one in operation["results"] if not one["error"])})
     workflows.check(cloud, operation)
     if not args.json:
         print(f"{args.host} is empty: run `nova0 undrain {args.host}` to enable scheduling again")

@@ -59,6 +59,9 @@ def run(args: argparse.Namespace) -> Result:
         print(f"{args.host} has no servers")
 
     def evacuate(server: dict[str, Any]) -> str:
+        if server["status"] in ("PAUSED", "SUSPENDED"):  # `nova0 start` would need the failed host.
+            reset = f"{cloud.openstack} server set --state error {server['id']}"
+            raise Failure(f"the server is {server['status']}: run `{reset}` to give up its memory, and evacuate again")
         following.run(cloud, args, server, "evacuate", {})
         host_dependencies.warn(cloud, server["id"])
         return f"is on {moving.shown(cloud, server['id'])[moving.HOST]}"

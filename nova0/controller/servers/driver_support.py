@@ -81,10 +81,10 @@ def require(row: InstanceRow, operation: Operation) -> None:
 
 def require_for(row: InstanceRow, kind: str) -> None:
     """Raise Unimplemented if the server's driver cannot run an operation of this kind."""
-    if kind in _NOT_WITH_SHARES and (names := ", ".join(one.name for one in on_hosts(row.spec.shares))):
+    if kind in _NOT_WITH_SHARES and (names := [one.name for one in on_hosts(row.spec.shares)]):
         raise Conflict(
             f"Instance {row.uuid} cannot {_NOT_WITH_SHARES[kind]}, because it uses a character device, a directory "
-            f"or a USB device of its host ({names}). Run `nova0 share detach NAME SERVER` first."
+            f"or a USB device of its host ({', '.join(names)}). Run `nova0 share detach {names[0]} {row.uuid}` first."
         )
     if kind == "attach_volume":
         if (driver := driver_of(row)) and driver.volume_kind == NO_VOLUMES:

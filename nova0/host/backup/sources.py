@@ -21,7 +21,7 @@ _FORMATS: dict[str, DiskFormat] = {"qcow2": "qcow2", "root-tar": "root-tar"}
 def server(guests: Guests, uuid: str, disk: str, bitmaps: Bitmaps, hold: bool, capture: Capture) -> None:
     """Implement ComputeAPI.begin_capture. Any other operation on the server interrupts the copy."""
     if guests.locks.held(uuid) or uuid in guests.incoming or uuid in guests.outgoing:
-        raise CaptureInterrupted("another operation on the server is in progress")
+        raise CaptureInterrupted("a backup or another operation on the server is in progress: try again afterwards")
     with guests.locks.hold_for_check(uuid), ExitStack() as prepared, ExitStack() as quiesced:
         record = guests.record(uuid, 0)
         instance, driver = record.instance, guests.driver.for_server(record.instance)
