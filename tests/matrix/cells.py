@@ -6,8 +6,9 @@ from itertools import combinations, product
 from typing import NamedTuple
 
 from nova0.host.virt import capabilities, driver_loader
+from nova0.objects.capabilities import SOCKET
 from nova0.objects.capabilities import Operation as Feature
-from tests.matrix.operations import ROWS
+from tests.matrix.operations import MIRRORS, ROWS
 from tests.matrix.states import STATES
 
 
@@ -21,6 +22,8 @@ class Kind:
     def supports(self, feature):
         if feature == Feature.OCI_IMAGES:
             return self.is_application
+        if feature == MIRRORS:
+            return declared(self.driver).volume_kind == SOCKET
         return feature is None or feature in declared(self.driver).operations
 
 

@@ -12,7 +12,6 @@ import subprocess
 from abc import ABC, abstractmethod
 from contextlib import closing
 
-
 import yaml
 from gevent.pywsgi import WSGIServer
 
@@ -23,7 +22,7 @@ HOSTS, HOME = ("lab1", "lab2", "lab3"), "lab2"
 HOST, TASK = "OS-EXT-SRV-ATTR:host", "OS-EXT-STS:task_state"
 VOLUMES, IMAGES, NOVA0 = "/volume/v3", "/image/v2/images", "/nova0/v1"
 VERSIONS = "compute 2.84, volume 3.60"
-AT_REST = ("available", "in-use", "active", "error")
+AT_REST = ("available", "in-use", "active", "error", "error_deleting")
 TRANSFERS = "images/_transfers"  # A host keeps its temporary copies of disks here.
 OPTIONS = {
     "NOVA0_RECLAIM_INSTANCE_INTERVAL": "86400",  # These two options give `restore` and `shelveOffload` something to do.
@@ -73,6 +72,34 @@ class Cloud(ABC):
     @abstractmethod
     def set_link(self, host, is_up):
         """Connect a host to the network, or disconnect it."""
+
+    @abstractmethod
+    def add_images(self):
+        """Add an image for each kind of server, and `repaired` as a newer version of `oci` that never crashes."""
+
+    @abstractmethod
+    def kill_guest(self):
+        """End the guest of `web` as a crash does."""
+
+    @abstractmethod
+    def wait_for_crash_loop(self):
+        """Wait until the program of `web` has crashed several times."""
+
+    @abstractmethod
+    def fill_guest(self):
+        """Fill the root disk of `web`. `read` and `write` free it again."""
+
+    @abstractmethod
+    def fill_host(self):
+        """Fill the disk of lab2, and let the guest of `web` write."""
+
+    @abstractmethod
+    def free_host(self):
+        """Undo `fill_host`."""
+
+    @abstractmethod
+    def check_inside(self, cell):
+        """Verify that no process has logged a traceback since the last call, and what else the subclass can see."""
 
     @property
     def kind(self):
@@ -167,12 +194,19 @@ class Cloud(ABC):
         self.wait_until_idle(server)
         assert not (error := self.error_of(headers, server)), f"{action} has failed: {error}"
 
-    def error_of(self, headers, server=None):
+    def error_of(self, headers, server=None, last_event=""):
         """Return the reason why the action of an accepted request has failed, or an empty string."""
         path = f"/v2.1/servers/{server or self.id}/os-instance-actions/{headers['X-OpenStack-Request-Id']}"
-        status, answer, _ = self.request("GET", path)
-        events = answer["instanceAction"]["events"] if status == 200 else ()
-        return next((str(one["details"]) for one in events if one["result"] == "Error"), "")
+
+        def events():
+            status, answer, _ = self.request("GET", path)
+            return answer["instanceAction"]["events"] if status == 200 else ()
+
+        def has_ended():
+            return any(one["result"] == "Error" or (one["event"] == last_event and one["result"]) for one in events())
+
+        wait_until(lambda: not last_event or has_ended(), events, self.timeout_s, 0.1)
+        return next((str(one["details"]) for one in events() if one["result"] == "Error"), "")
 
     def filled(self, value):
         """Return a command or a request with its placeholders replaced."""
@@ -252,7 +286,9 @@ class Cloud(ABC):
         self.wait_until_idle()
         wait_until(lambda: not changing(), changing, self.timeout_s, 0.2)
         # As in Cinder, a snapshot or a backup that has failed remains as the record of its failure.
-        facts = {key: {one["id"] for one in each if one.get("status") != "error"} for key, each in found.items()}
+        facts = {
+            key: {one["id"] for one in each if "error" not in one.get("status", "")} for key, each in found.items()
+        }
         facts["volumes"] = {
             one["name"]: (one["status"], one["size"], one["os-vol-host-attr:host"].partition("@")[0])
             for one in found["volumes"]
@@ -277,7 +313,7 @@ class Cloud(ABC):
         return [one["what"] for one in self.get(f"{NOVA0}/health-issues", "health_issues")]
 
     def doctor(self):
-        """Return the warnings of `nova0 doctor` that a new cloud does not have, by their subject and without figures."""
+        """Return the warnings of `nova0 doctor` that a new cloud does not have, by their text without figures."""
         output, errors, _ = self.command("doctor", "--json")
         assert output, f"`nova0 doctor` has failed: {errors}"
         findings = json.loads(output)
@@ -295,9 +331,12 @@ class Cloud(ABC):
             found += (state / TRANSFERS).glob("*")
             for pattern in ("instances/*", "instances-records/*", "lxc/*"):
                 found += [path for path in state.glob(pattern) if path.name[:36] in self.seen - own]
-            found += [path for path in state.glob("volumes/*/*") if _UUID.match(path.name) and path.name[:36] not in stored]
+            found += [
+                path for path in state.glob("volumes/*/*") if _UUID.match(path.name) and path.name[:36] not in stored
+            ]
             for id in own:
                 found += sorted(state.glob(f"instances/{id}/disk*.qcow2"))[1:]
+        found += [one["name"] for one in resources["volume snapshots"] if one["status"] != "available"]
         return [str(path) for path in found]
 
     # Changes
@@ -330,22 +369,25 @@ class Cloud(ABC):
         wait_until(has_state, f"{host} is {state}", self.timeout_s, 1)
 
     def follow_reset(self, refusal):
-        """Do what the command `openstack server set --state` does if a refusal advises it, and return whether it does."""
+        """Reset a state if a refusal advises `openstack server set --state`, and return whether it does."""
         if advised := re.search(r"`openstack [^`]*server set --state (\w+) (\S+)`", refusal):
             self.act("os-resetState", {"state": advised[1]}, advised[2])
         return bool(advised)
 
     def revive(self, id):
         """Change the status of a server until its guest runs, and repair a program that crashes."""
-        for _ in range(3):
+
+        def runs():
             self.wait_until_idle(id)
-            if (status := self.server(id)["status"]) == "ACTIVE":
-                break
-            try:
-                self.act(*_WAYS_TO_RUN[status], server=id)
-            except AssertionError as refusal:
-                if not self.follow_reset(str(refusal)):
-                    raise
+            if (status := self.server(id)["status"]) != "ACTIVE":
+                try:
+                    self.act(*_WAYS_TO_RUN[status], server=id)
+                except AssertionError as refusal:
+                    if not (self.follow_reset(str(refusal)) or "resumes automatically" in str(refusal)):
+                        raise
+            return self.server(id)["status"] == "ACTIVE"
+
+        wait_until(runs, lambda: f"the server runs instead of being {self.server(id)['status']}", self.timeout_s, 0.5)
         path = f"{NOVA0}/servers/{id}/application"
         if self.kind.is_application and '"CRASH"' in json.dumps(self.request("GET", path)[1]):
             self.must("set", id, "--unset-env", "CRASH")

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from nova0.objects.capabilities import Operation as Feature
 
 ROOT, VOLUME, SHARE, SNAPSHOT = "root", "volume", "share", "snapshot"
+MIRRORS = "mirrors"  # This feature is not declared. It follows from the driver's kind of volume.
 SERVER = "/v2.1/servers/{id}"
 
 
@@ -16,13 +17,14 @@ class Step:
     words: tuple[str, ...] = ()
     request: tuple[str, str, object] | None = None
     as_admin: bool = False  # It applies to a request. A command chooses its user by itself.
-    needs: Feature | None = None  # A driver that does not declare this feature must refuse the step.
+    needs: str | None = None  # A driver that does not declare this feature must refuse the step.
     status: str = ""  # The server has this status afterwards.
     changes: str = ""  # This key of `Cloud.facts` has another value afterwards.
     erases: tuple[str, ...] = ()
     returns: tuple[str, ...] = ()  # These places return to their data from before the last OVERWRITE.
     copies: tuple[str, ...] = ()  # The server `twin` gets the data of these places.
     removes: str = ""  # The server loses this part of its equipment.
+    last_event: str = ""  # The action of a request ends with this event, and has no task state.
     may_keep: str = ""  # This key of `Cloud.facts` may differ after a refusal. README.md gives the reasons.
 
     def __str__(self):
@@ -88,8 +90,14 @@ _SNAPSHOT_VOLUME = run("volume snapshot data new", changes="volume snapshots")
 _REVERT_VOLUME = run("volume revert data --yes", returns=(VOLUME,))
 _BACK_UP_VOLUME = run("volume backup data saved", changes="volume backups")
 _RESTORE_VOLUME = run("volume restore saved --over data --yes", returns=(VOLUME,))
-_ADD_PORT = request("POST", f"{SERVER}/os-interface", {"interfaceAttachment": {"net_id": "{network}"}}, changes="ports")
-_REMOVE_PORT = request("DELETE", f"{SERVER}/os-interface/{{new_port}}", changes="ports")
+_ADD_PORT = request(
+    "POST",
+    f"{SERVER}/os-interface",
+    {"interfaceAttachment": {"net_id": "{network}"}},
+    changes="ports",
+    last_event="finish",
+)
+_REMOVE_PORT = request("DELETE", f"{SERVER}/os-interface/{{new_port}}", changes="ports", last_event="finish")
 _ADD_GROUP = action("addSecurityGroup", {"name": "spare"}, changes="groups")
 _REMOVE_GROUP = action("removeSecurityGroup", {"name": "spare"}, changes="groups")
 _LOCK, _UNLOCK = action("lock"), action("unlock")
@@ -149,10 +157,10 @@ ROWS = {
     "restore": Row(_RESTORE, "restore_backup volume.overwrite", before=(_BACK_UP, OVERWRITE)),
     "restore-as": Row(
         run("restore {directory}/repository --server web --as twin --yes", changes="servers", copies=_BOTH),
-        "restore-copy",
+        "restore-copy recover",
         before=(_BACK_UP,),
     ),
-    "plan": Row(_RUN_PLAN, before=(_PLAN,), after=(OVERWRITE, _RESTORE_PLAN)),
+    "plan": Row(_RUN_PLAN, "save_volumes", before=(_PLAN,), after=(OVERWRITE, _RESTORE_PLAN)),
     "restore-plan": Row(_RESTORE_PLAN, "restore_plan_backup", before=(_PLAN, _RUN_PLAN, OVERWRITE)),
     "attach-volume": Row(
         run("volume attach spare web", changes="volumes"),
@@ -183,9 +191,7 @@ ROWS = {
 ROWS |= {
     name: replace(row, needs_equipment=True)
     for name, row in {
-        "snapshot-volume": Row(
-            _SNAPSHOT_VOLUME, "snapshot.create snapshot.delete", after=(OVERWRITE, _REVERT_VOLUME)
-        ),
+        "snapshot-volume": Row(_SNAPSHOT_VOLUME, "snapshot.create snapshot.delete", after=(OVERWRITE, _REVERT_VOLUME)),
         "revert-volume": Row(_REVERT_VOLUME, "volume.revert", before=(_SNAPSHOT_VOLUME, OVERWRITE)),
         "backup-volume": Row(_BACK_UP_VOLUME, "backup.create", after=(OVERWRITE, _RESTORE_VOLUME)),
         "restore-volume": Row(_RESTORE_VOLUME, "backup.restore", before=(_BACK_UP_VOLUME, OVERWRITE)),
@@ -193,7 +199,15 @@ ROWS |= {
         "extend-volume": Row(run("volume extend data 2", changes="volumes"), "volume.resize extend_volume"),
         "migrate-volume": Row(run("volume migrate data lab1", changes="volumes"), "volume.migrate volume.drop_copy"),
         "swap-volume": Row(
-            request("PUT", f"{SERVER}/os-volume_attachments/{{data}}", _SWAP, as_admin=True, changes="volumes"),
+            request(
+                "PUT",
+                f"{SERVER}/os-volume_attachments/{{data}}",
+                _SWAP,
+                as_admin=True,
+                changes="volumes",
+                needs=MIRRORS,
+                last_event="finish",
+            ),
             "swap_volume",
             before=(_NEW_VOLUME,),
         ),

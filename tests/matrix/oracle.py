@@ -10,16 +10,19 @@ import gevent
 
 from tests.matrix.cells import KINDS
 from tests.matrix.cloud import HOME, HOST
-from tests.matrix.operations import LOSE_HOST, OVERWRITE, ROOT, ROWS, SHARE, SNAPSHOT, VOLUME, WAIT, run
+from tests.matrix.operations import LOSE_HOST, OVERWRITE, ROOT, ROWS, SHARE, SNAPSHOT, VOLUME, WAIT, Step, run
 from tests.matrix.states import STATES
 from tests.waiting import wait_until
 
 MAX_REFUSALS = 6
 PATIENCE_S = 25  # After this time, the state that an operation waits for is ended.
 INTERNAL = re.compile(r"Traceback|\[Errno \d+\]|\b[A-Z]\w+(Error|Exception)\b|\w\.c: ?\d*|Failed to freeze|HTTP 500")
-UNSUPPORTED = re.compile(r"driver .*(does not support|cannot)|not an OCI container|is simulated")
+UNSUPPORTED = re.compile(r"driver .*(does not support|cannot)|not an OCI container")
 # These commands only show something, or are advised for a host that is lost for good.
-NO_REMEDY = re.compile(r"(ps|show|log|doctor|status|hosts|agents|trace|operation|undrain|fence|evict|\S+ (list|show))\b")
+NO_REMEDY = re.compile(
+    r"(ps|show|log|doctor|status|hosts|agents|trace|operation|undrain|fence|evict|\S+ (list|show))\b"
+    r"|(share|volume|snapshot) \S+$"  # Release 0.4.0 names some commands without their arguments.
+)
 ON = ("ACTIVE", "PAUSED", "RESCUE")
 EITHER = ("ERROR", "VERIFY_RESIZE")
 
@@ -87,9 +90,12 @@ class Trial:
             return special()
         refusals, attempt = [], step
         while True:
-            before = self.cloud.facts()
-            refusal, has_waited = self.attempt(attempt)
-            after = self.cloud.facts()
+            before = self.patiently(self.cloud.facts)
+            was_in_state = self.is_in_state
+            refusal, after = self.patiently(
+                lambda step=attempt: (" ".join(self.attempt(step).split()), self.cloud.facts())
+            )
+            has_waited = was_in_state and not self.is_in_state
             self.story.append(f"{attempt}: {refusal or 'done'}")
             if not refusal:
                 break
@@ -100,33 +106,34 @@ class Trial:
                 changed.pop("status", None)
             assert not changed, f"it was refused, but has changed {changed}: {refusal}"
             self.check_status()
-            if not self.kind.supports(step.needs) or "is simulated" in refusal:
-                if UNSUPPORTED.search(refusal):
-                    self.outcome = "unsupported"
-                    raise Unsupported
+            if (not self.kind.supports(step.needs) and UNSUPPORTED.search(refusal)) or "is simulated" in refusal:
+                self.outcome = "unsupported"
+                raise Unsupported
             is_repeated = refusal in refusals or len(refusals) == MAX_REFUSALS
             assert not is_repeated, f"the advice has not helped: {refusal}"
             refusals.append(refusal)
             self.outcome = "refused" if step is self.row.step else self.outcome
-            attempt = self.follow_advice(attempt, refusal, after, has_waited)
+            if not (attempt := self.follow_advice(attempt, refusal, after, has_waited)):
+                return None
         self.check_effect(step, before, after)
         return self.check_status()
 
-    def attempt(self, step):
-        """Return the text of the refusal or failure if there is one, and whether the state had to end first."""
-        running = gevent.spawn(self._attempt, step)
-        running.link_exception(lambda _: None)
+    def patiently(self, function):
+        """Return the result of a function, and end the state if the function waits for that."""
+        if not (self.is_in_state and self.state.may_delay):
+            return function()
+        running = gevent.spawn(function)
         try:
-            has_waited = self.is_in_state and self.state.may_delay and not gevent.wait([running], PATIENCE_S)
-            if has_waited:
+            if not gevent.wait([running], PATIENCE_S):
                 self.story.append("it waits")
                 self.outcome = "waits"
                 self.end_state()
-            return " ".join(running.get().split()), has_waited
+            return running.get()
         finally:
             running.kill()
 
-    def _attempt(self, step):
+    def attempt(self, step):
+        """Return the text of the step's refusal or failure, or an empty string if it has succeeded."""
         cloud = self.cloud
         if step.words:
             output, errors, code = cloud.command(*cloud.filled(step.words))
@@ -136,33 +143,44 @@ class Trial:
         if status >= 400:
             return f"HTTP {status} {next(iter(answer.values()))['message']}"
         cloud.wait_until_idle()
-        return cloud.error_of(headers)
+        return cloud.error_of(headers, last_event=step.last_event)
 
     def follow_advice(self, step, refusal, facts, has_waited):
-        """Run the command that a refusal advises, or end the condition that it names. Return the step to repeat."""
+        """Run the command that a refusal advises, or end the condition that it names. Return the step to repeat.
+
+        The result is None if the step has already been repeated.
+        """
         cloud = self.cloud
         for line in re.findall(r"`nova0 ([^`]+)`", refusal):
-            if not (NO_REMEDY.match(line) or re.search(r"\b[A-Z]{4,}\b", line)):  # The line may have a placeholder.
+            if not NO_REMEDY.match(line):
                 self.story.append(f"advised: nova0 {line}")
-                self.equipment -= {one for one in self.equipment if re.match(f"{one} (detach|rm|delete) ", line)}
-                self.do(replace(run(""), words=tuple(shlex.split(line))))
+                removal = re.match(r"(volume|share|snapshot) (detach|rm|delete) ", line)
+                self.do(Step(words=tuple(shlex.split(line)), removes=removal[1] if removal else ""))
                 return step
         if (flag := re.search(r"\b(?:[Uu]se|[Aa]dd|with) (--[a-z-]+)", refusal)) and flag[1] not in step.words:
             return replace(step, words=(*step.words, flag[1]))
         if cloud.follow_reset(refusal):
             return step
         status = facts["status"]
-        if (self.is_in_state or has_waited) and self.state.is_named_in(refusal):
+        is_disk_pause = self.state.may_delay and status == "PAUSED" and re.search("paused|PAUSED", refusal)
+        if self.lost_host and f"{self.lost_host} is unreachable" in refusal:  # A resize cannot end without its host.
+            self.restore_host()
+            self.do(step)
+            self.lose_host()
+            return None
+        if (self.is_in_state or has_waited) and (self.state.is_named_in(refusal) or is_disk_pause):
             self.end_state()
-            if cloud.server()["status"] in ("SHUTOFF", "PAUSED", "VERIFY_RESIZE") or self.state.is_fault:
+            if self.state.is_status:
                 self.revive_unless_first(step)
         elif status != "ACTIVE" and re.search(f"vm_state {cloud.server()['OS-EXT-STS:vm_state']}|{status}", refusal):
             cloud.revive(cloud.id)
-        elif VOLUME in self.equipment and re.search(r"in-use|volume (must be )?detached|[Dd]etach (it|the vol)", refusal):
+        elif VOLUME in self.equipment and re.search(
+            r"in-use|volume (must be )?detached|[Dd]etach (it|the vol)", refusal
+        ):
             self.do(run("volume detach data web", removes=VOLUME))
-        elif SHARE in self.equipment and re.search(r"\bshares?\b", refusal):
+        elif SHARE in self.equipment and re.search(r"share detach|has a share", refusal):
             self.do(run("share detach files web", removes=SHARE))
-        elif SNAPSHOT in self.equipment and re.search(r"\bsnapshots\b", refusal):
+        elif SNAPSHOT in self.equipment and re.search(r"server's snapshots|has snapshots", refusal):
             self.do(run("snapshot rm web base", removes=SNAPSHOT))
         elif status != "SHUTOFF" and re.search(r"[Ss]top (it|the server|the container)\b", refusal):
             self.do(run("stop web"))
@@ -200,11 +218,14 @@ class Trial:
             self.story.append("the state ends")
             self.state.end()
 
-    def end_faults(self):
+    def restore_host(self):
         if host := self.lost_host:
             self.lost_host = ""
             self.cloud.must("fence", "--undo", host)
             self.cloud.reconnect(host)
+
+    def end_faults(self):
+        self.restore_host()
         self.end_state()
 
     # The cloud afterwards
@@ -220,6 +241,8 @@ class Trial:
             server = cloud.server() or {"status": "DELETED"}
             hosts = cloud.hosts_running(cloud.id) - {self.lost_host}
             wanted = {server[HOST]} - {self.lost_host} if server["status"] in ON + EITHER else set()
+            if server["status"].endswith("DELETED") and self.is_in_state and self.state.may_delay:
+                return ""  # The host stops the guest as soon as it can record that.
             if hosts != wanted and (hosts or server["status"] in ON):
                 return f"the server is {server['status']} on {server.get(HOST)}, but runs on {hosts or 'no host'}"
             return ""
@@ -256,7 +279,7 @@ class Trial:
         assert found == wanted, f"the data of {name} is {found} instead of {wanted}"
 
     def tidy(self):
-        """Verify that the guest can write, delete what the cell has created, and return whether the shape is the same."""
+        """Verify that the guest can write, and delete what the cell has created. Return whether `web` is as before."""
         cloud, fixture = self.cloud, self.fixture
         fixture.data = cloud.write(cloud.id, self.places())
         facts = cloud.facts()
@@ -270,29 +293,34 @@ class Trial:
     def check_reports(self):
         cloud = self.cloud
         self.check_status()
-        for what, found in (("health issues", cloud.issues), ("leftovers", cloud.leftovers)):
-            wait_until(lambda found=found: not found(), lambda: f"the end of the {what} {found()}", cloud.timeout_s, 1)  # noqa: B023
+        wait_for_none(cloud, "health issues", cloud.issues)
+        wait_for_none(cloud, "leftovers", cloud.leftovers)
         [row] = json.loads(cloud.must("ps", "--json"))
         assert (row["status"], row["reason"]) == ("ACTIVE", None), f"`nova0 ps` shows {row} for a healthy server"
 
     def check_state_reports(self):
-        """Verify that a health issue, `nova0 doctor` and an alert name a fault, and that none of them names another state."""
-        cloud, state = self.cloud, self.state
-        reports = {
-            "health issue": cloud.issues,
-            "warning of `nova0 doctor`": lambda: list(cloud.doctor().values()),
-            "alert": lambda: list(cloud.open_alerts.values()),
-        }
-        for what, found in reports.items():
-            if state.is_fault:
-                describe = lambda: f"a {what} that names the state, among {found()}"  # noqa: B023, E731
-                wait_until(lambda found=found: any(map(state.is_named_in, found())), describe, cloud.timeout_s, 2)
-            else:
-                assert not found(), f"there is a {what} without a fault: {found()}"
+        """Verify that a health issue, `nova0 doctor` and an alert name a fault, and are silent about other states."""
+        cloud = self.cloud
+        self.check_report("health issue", cloud.issues)
+        self.check_report("warning of `nova0 doctor`", lambda: list(cloud.doctor().values()))
+        self.check_report("alert", lambda: list(cloud.open_alerts.values()))
         self.check_status()
+
+    def check_report(self, what, found):
+        def is_named():
+            return any(map(self.state.is_named_in, found()))
+
+        if self.state.is_fault:
+            wait_until(is_named, lambda: f"a {what} that names the state, among {found()}", self.cloud.timeout_s, 2)
+        else:
+            assert not found(), f"there is a {what} without a fault: {found()}"
+
+
+def wait_for_none(cloud, what, found):
+    wait_until(lambda: not found(), lambda: f"the end of the {what} {found()}", cloud.timeout_s, 1)
 
 
 def check_silence(cloud):
     """Verify that `nova0 doctor` has no warning and that every alert has ended. This is too slow for each cell."""
-    for what, found in (("warnings of `nova0 doctor`", cloud.doctor), ("alerts", lambda: cloud.open_alerts)):
-        wait_until(lambda found=found: not found(), lambda: f"the end of the {what} {found()}", cloud.timeout_s, 2)  # noqa: B023
+    wait_for_none(cloud, "warnings of `nova0 doctor`", cloud.doctor)
+    wait_for_none(cloud, "alerts", lambda: cloud.open_alerts)

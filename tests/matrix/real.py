@@ -64,6 +64,7 @@ class RealCloud(Cloud):
         self.lab = lab = Lab(self.switch, cache, image.manifest.parent, hosts=3, drivers="libvirt,lxc")
         self.states, self.home = {name: one.state_dir for name, one in lab.hosts.items()}, lab.first.state_dir
         lab.options |= OPTIONS | {"NOVA0_SHAREABLE_DIRECTORIES": f"{self.directory}/shares"}
+        lab.options["NOVA0_SERVER_METRICS_INTERVAL"] = "10"  # The controller finds a full disk in these samples.
         lab.options |= alert_receivers.overriding(self.directory, SOONER)
         if release:
             [found] = [one for one in releases.RELEASES if one.commit.startswith(release)]
@@ -99,13 +100,14 @@ class RealCloud(Cloud):
     def popen_arguments(self, words, host):
         return self.lab.command(host, words), {"env": self.lab.environment(host)}
 
-    def tracebacks(self):
+    def check_inside(self, cell):
         found = []
         for path in (path for state in self.states.values() for path in state.glob("log/*.log")):
             text = path.read_bytes()[self._log_sizes.get(path, 0) :]
             self._log_sizes[path] = self._log_sizes.get(path, 0) + len(text)
             found += re.findall(r".*\nTraceback(?:.*\n .*)*\n.*", text.decode(errors="replace"))
-        return [one for one in found if "No space left" not in one]
+        found = [one for one in found if "No space left" not in one]
+        assert not found, f"a process has logged a traceback: {found[0]}"
 
     def _processes(self, server):
         """Return the host of each process that runs a guest of this server, and its command line, by its ID."""
@@ -113,7 +115,9 @@ class RealCloud(Cloud):
         for path in Path("/proc").glob("[0-9]*/cmdline"):
             with suppress(OSError):
                 if server in (line := path.read_text(errors="replace")) and re.search("qemu-system|lxc", line):
-                    found |= {int(path.parent.name): (k, line) for k, state in self.states.items() if str(state) in line}
+                    found |= {
+                        int(path.parent.name): (k, line) for k, state in self.states.items() if str(state) in line
+                    }
         return found
 
     def hosts_running(self, server):
@@ -137,7 +141,9 @@ class RealCloud(Cloud):
         lines = [f"FORMAT='{formats}'", "mkdir -p /var", "rm -f /var/filler", *(MOUNTS[one] for one in mounted)]
         lines += [f"file={PATHS[one]}; {script} [ ! -e $file ] || md5sum $file" for one in places]
         lines += [f"umount {Path(PATHS[one]).parent}" for one in mounted]
-        found = {path: checksum for checksum, path in re.findall(r"(\w{32}) +(\S+)", self.shell(server, "\n".join(lines)))}
+        found = {
+            path: checksum for checksum, path in re.findall(r"(\w{32}) +(\S+)", self.shell(server, "\n".join(lines)))
+        }
         return {one: found.get(PATHS[one]) for one in places}
 
     def read(self, server, places):
@@ -183,7 +189,9 @@ class RealCloud(Cloud):
 
     def set_link(self, host, is_up):
         port = f"p{self.lab.hosts[host].number}"
-        hosts.run("ip", "-n", self.switch.namespace, "link", "set", port, *(("master", "br0") if is_up else ("nomaster",)))
+        hosts.run(
+            "ip", "-n", self.switch.namespace, "link", "set", port, *(("master", "br0") if is_up else ("nomaster",))
+        )
 
     def start_backup(self, repository):
         """Hold the backup's command for a moment, because the small disks are copied faster than a command starts."""

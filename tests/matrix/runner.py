@@ -36,7 +36,7 @@ def run(cloud, cells, results, clock):
             fixture = trial.run()
             if number + 1 == len(cells) or cells[number + 1].state != cell.state:
                 oracle.check_silence(cloud)
-            assert not (logged := cloud.tracebacks()), f"a process has logged a traceback: {logged[0]}"
+            cloud.check_inside(cell)
         except Exception as error:
             finding = str(error) if isinstance(error, AssertionError) else traceback.format_exc(limit=-3)
             results.add(cell, "FAILED", clock() - began, " ".join(finding.split()), trial.story if trial else [])
@@ -44,7 +44,7 @@ def run(cloud, cells, results, clock):
             try:
                 cloud.delete_all_but({})
                 oracle.check_silence(cloud)
-                cloud.tracebacks()
+                cloud.check_inside(None)
                 assert not cloud.leftovers()
             except Exception:
                 return

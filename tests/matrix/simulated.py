@@ -1,7 +1,9 @@
 """The cloud of the matrix in the deterministic simulation."""
 
 import json
+import sqlite3
 import sys
+from contextlib import closing
 
 import gevent
 
@@ -11,7 +13,7 @@ from nova0.objects.states import PowerState
 from tests.machine import FakeMachine
 from tests.matrix import simulated_drivers as drivers
 from tests.matrix.cloud import HOME, HOSTS, IMAGES, OPTIONS, Cloud
-from tests.matrix.operations import ROOT, SHARE, VOLUME
+from tests.matrix.operations import ROOT, ROWS, SHARE, VOLUME
 from tests.simulation.system.kernel import KERNEL
 from tests.simulation.system.setup import RECORDER
 
@@ -48,9 +50,14 @@ class SimulatedCloud(Cloud):
         machine = self.machines[host]
         return [machine.python, "-m", "nova0.cli.main", *words], {"env": machine.environment, "cwd": machine.folder}
 
-    def tracebacks(self):
+    def check_inside(self, cell):
+        """Also verify that a row runs the kinds of operation that it lists."""
         found, RECORDER.tracebacks = RECORDER.tracebacks, []
-        return found
+        assert not found, f"a process has logged a traceback: {found[0]}"
+        if cell and (cell.equipment, cell.state) == ("equipped", "running") and cell.is_supported():
+            with closing(sqlite3.connect(self.states["lab1"] / "store.sqlite")) as store:
+                ran = {kind for (kind,) in store.execute("SELECT DISTINCT kind FROM operation")}
+            assert not (missing := set(ROWS[cell.operation].kinds.split()) - ran), f"the row has not run {missing}"
 
     def _drivers_running(self, server):
         on = (PowerState.RUNNING, PowerState.PAUSED)

@@ -17,7 +17,7 @@ from nova0.host.volumes import fake as fake_volumes
 from nova0.host.volumes.connectors import Connectors
 from nova0.host.volumes.driver import Image
 from nova0.objects.errors import NotSupported
-from nova0.objects.host import Exits
+from nova0.objects.host import Exits, Trouble
 from nova0.objects.states import PowerState
 from tests.matrix.cells import declared
 from tests.simulation.system.kernel import KERNEL
@@ -66,6 +66,11 @@ class Machines(fake.FakeDriver):
         SHARES[self.host, instance.uuid] = {one.name: Path(one.source) for one in instance.shares}
         if disks.base and not (root := self.root_disk(instance.uuid)).exists():
             root.write_bytes(self.encode(word_in(disks.base.read_bytes())))
+
+    def troubles(self):
+        """Report a full disk, because the counters from which the controller finds one are invented here."""
+        trouble = Trouble(key="full", title="The disk is full", what="the disk is full", remedy="free space")
+        return [trouble] if KERNEL.computer(self.host).is_full else []
 
     def root_disk(self, uuid):
         return Path(self._all[uuid].directory, disk_name(self._all[uuid].disk))

@@ -79,7 +79,7 @@ class FullGuest(State):
 class FullHost(State):
     """The file system of the host's state directory is full, and the guest tries to write."""
 
-    named, is_fault, may_delay = r"no space|enough space|free (some )?space|is (nearly )?full", True, True
+    named, is_fault, may_delay = r"no space|enough space|free (some )?space|is (nearly )?full|disk error", True, True
 
     def begin(self):
         self.cloud.fill_host()
