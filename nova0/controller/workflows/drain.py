@@ -28,10 +28,10 @@ from nova0.objects.states import VmState
 
 MOVE_TIMEOUT_S = 120.0  # This applies to the resources that services declare.
 _REMEDIES = {  # Only the server's user can decide how to leave these states.
-    VmState.RESIZED: "VERIFY_RESIZE: run `nova0 resize SERVER --confirm` or `--revert`",
-    VmState.RESCUED: "RESCUE: run `nova0 unrescue SERVER`",
-    VmState.SUSPENDED: "SUSPENDED: run `nova0 start SERVER`",
-    VmState.ERROR: "ERROR: run `nova0 restart --hard SERVER` or, to delete the server and its disk, `nova0 rm SERVER`",
+    VmState.RESIZED: "VERIFY_RESIZE: run `nova0 resize {id} --confirm` or `--revert`",
+    VmState.RESCUED: "RESCUE: run `nova0 unrescue {id}`",
+    VmState.SUSPENDED: "SUSPENDED: run `nova0 start {id}`",
+    VmState.ERROR: "ERROR: run `nova0 restart --hard {id}` or, to delete the server and its disk, `nova0 rm {id}`",
     VmState.SOFT_DELETED: "SOFT_DELETED: run `openstack server restore {id}` or, to delete its disk, "
     "`openstack server delete --force {id}`",
 }
@@ -157,7 +157,7 @@ class Drain(Relocation[DrainState]):
         except (ApiError, Failed) as error:
             has_snapshots = self.context.store.read(lambda: server_snapshots.on_host(id))
             if not may_restart and isinstance(error, Unimplemented):  # A paused server cannot be migrated cold.
-                raise Failed(f"{error.message} Resume it with `nova0 start SERVER` first, and use --restart") from None
+                raise Failed(f"{error.message} Resume it with `nova0 start {id}` first, and use --restart") from None
             if not may_restart or (has_snapshots and isinstance(error, Outdated)):  # A restart would not help.
                 raise
             if not self.state.restart:
@@ -203,7 +203,7 @@ class Drain(Relocation[DrainState]):
         """Plan to stop a server, to move its volumes and, if it is on the drained host, itself, and to start it."""
         reason = f"{server.name} must be stopped while its volumes move"
         if server.vm_state == VmState.PAUSED:
-            raise Failed(f"{reason}. Resume it with `nova0 start SERVER` first, and use --restart")
+            raise Failed(f"{reason}. Resume it with `nova0 start {server.uuid}` first, and use --restart")
         plan = self.checked_plan(server, volumes, is_strict=False, moves_server=server.host == self.state.label)
         if not self.state.restart:
             raise Failed(f"{reason}. Use --restart to allow that")

@@ -37,15 +37,15 @@ def test_a_host_is_drained_in_several_goes_and_filled_again(boxes):
     for name in ("runs", "off", "rescued", "stubborn"):
         one.run("launch", "tiny", name, "--host", "two", **ADMIN)
     one.run("stop", "off", **ADMIN)
-    one.run("rescue", "rescued", **ADMIN)
+    rescued = json.loads(one.run("rescue", "rescued", "--json", **ADMIN).stdout)["id"]
     first = one.run("drain", "two", code=1)
     assert sorted(first.stdout.splitlines()) == ["off is on one", "runs is on one"]
-    for words in ("`nova0 unrescue SERVER` first", "Use --restart", "2 servers remain"):
+    for words in (f"`nova0 unrescue {rescued}` first", "Use --restart", "2 servers remain"):
         assert words in " ".join(first.stderr.split())
     assert "No valid host" in one.run("launch", "tiny", "new", "--host", "two", code=1, **ADMIN).stderr
     one.run("unrescue", "rescued", **ADMIN)
     one.run("resize", "rescued", "m1.small", **ADMIN)
-    assert "`nova0 resize SERVER --confirm`" in " ".join(one.run("drain", "two", code=1).stderr.split()), (
+    assert f"`nova0 resize {rescued} --confirm`" in " ".join(one.run("drain", "two", code=1).stderr.split()), (
         "its old disk is here"
     )
     one.run("resize", "--confirm", "rescued", **ADMIN)
