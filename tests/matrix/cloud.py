@@ -390,6 +390,7 @@ class Cloud(ABC):
         wait_until(runs, lambda: f"the server runs instead of being {self.server(id)['status']}", self.timeout_s, 0.5)
         path = f"{NOVA0}/servers/{id}/application"
         if self.kind.is_application and '"CRASH"' in json.dumps(self.request("GET", path)[1]):
+            self.act("unlock", server=id)
             self.must("set", id, "--unset-env", "CRASH")
 
     def launch(self, name, *options):

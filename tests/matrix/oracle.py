@@ -151,6 +151,9 @@ class Trial:
         The result is None if the step has already been repeated.
         """
         cloud = self.cloud
+        if "is on another host than the server" in refusal:  # A member is not told the name of the share's host.
+            self.do(run(f"migrate web {HOME} --cold"))
+            return step
         for line in re.findall(r"`nova0 ([^`]+)`", refusal):
             if not NO_REMEDY.match(line):
                 self.story.append(f"advised: nova0 {line}")
@@ -170,7 +173,9 @@ class Trial:
             return None
         if (self.is_in_state or has_waited) and (self.state.is_named_in(refusal) or is_disk_pause):
             self.end_state()
-            if self.state.is_status:
+            if has_waited:  # The guest may not have resumed yet.
+                self.state.end()
+            elif self.state.is_status:
                 self.revive_unless_first(step)
         elif status != "ACTIVE" and re.search(f"vm_state {cloud.server()['OS-EXT-STS:vm_state']}|{status}", refusal):
             cloud.revive(cloud.id)

@@ -107,7 +107,11 @@ class Resizing(State):
     named, is_status = r"resized|VERIFY_RESIZE|confirm", True
 
     def begin(self):
-        self.cloud.must(*self.cloud.filled(operations.RESIZE.words))
+        cloud = self.cloud
+        [service] = cloud.get("/v2.1/os-services?host=lab1&binary=nova-compute")
+        cloud.call("PUT", path := f"/v2.1/os-services/{service['id']}", {"status": "disabled"})
+        cloud.must(*cloud.filled(operations.RESIZE.words))  # An evacuation could not cut off the controller's machine.
+        cloud.call("PUT", path, {"status": "enabled"})
 
 
 class BackingUp(State):

@@ -25,6 +25,7 @@ REGRESSIONS = {
     "oci/equipped/volume-host-down/backup-volume": "the failed attempt made the backup's name ambiguous",
     "oci/equipped/full-host/force-delete": "the volume snapshots of a deleted server stayed for ever",
     "oci/equipped/backing-up/export": "the refusal did not name the backup",
+    "oci/bare/paused/drain": "the advice had a placeholder for the server",
     "vm/bare/paused/evacuate": "the advice was to start the server on its dead host",
 }
 
