@@ -55,9 +55,7 @@ def servers(states, condition="TRUE", more=""):
 
 def volumes(statuses, condition="TRUE", more=""):
     listed = ", ".join(f"'{one}'" for one in statuses.split())
-    return (
-        f"SELECT id{more and ', '}{more} FROM volume WHERE {_OWNED} AND status IN ({listed}) AND {condition}"
-    )
+    return f"SELECT id{more and ', '}{more} FROM volume WHERE {_OWNED} AND status IN ({listed}) AND {condition}"
 
 
 RESTING = "active stopped paused"

@@ -156,11 +156,8 @@ class Rules:
         failed = "SELECT uuid, kind, subject, error FROM operation WHERE state <> 'done' AND finished_at IS NOT NULL"
         for id, kind, subject, error in self._sql(failed):
             if id not in self._verified and not causes.explains_failure(self._cloud.causes, f"{kind}: {error}"):
-                __import__("os").write(
-                    1, f"UNEXPL {sorted(self._cloud.causes)} {kind}: {error}\n".encode()
-                ) or KERNEL.fail(
-                    f"{kind} of {subject} has failed, which {sorted(self._cloud.causes)} cannot explain: {error}"
-                )
+                known = sorted(self._cloud.causes)
+                KERNEL.fail(f"{kind} of {subject} has failed, which the faults {known} cannot explain: {error}")
             self._verified.add(id)
 
     def complaints(self):

@@ -1,6 +1,7 @@
 """Runs the simulation, which needs an interpreter of its own."""
 
 import hashlib
+import re
 import subprocess
 from pathlib import Path
 
@@ -63,6 +64,18 @@ def test_a_power_cut_loses_only_what_was_not_synchronized(tmp_path, case):
     assert "1 passed" in simulate(tmp_path, "--case", case)
 
 
+def test_the_canary_fails_without_a_traceback_at_the_exit(tmp_path):
+    command = [TOP / "scripts/simulate", "--output", tmp_path, "--case", "canary"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stderr) == (1, "") and re.search("the data of .* is b''", done.stdout), done.stdout
+
+
+def test_a_batch_fails_if_it_misses_a_part_without_a_reason(tmp_path):
+    output = simulate(tmp_path, "--case", "suspension", "--reach", code=1)
+    missed = re.search("^NOT REACHED.*", output, re.M)[0]
+    assert "1 passed" in output and "rollback migrate.begin" in missed and "cell_boot" not in missed
+
+
 @pytest.mark.parametrize("case", REGRESSIONS)
 def test_a_bug_that_a_seed_has_found_stays_fixed(tmp_path, case):
     assert "1 passed" in simulate(tmp_path, "--case", case)
@@ -88,3 +101,10 @@ def test_twenty_promotions_under_load_lose_no_more_than_the_stated_lag(tmp_path)
 @pytest.mark.timeout(3000)
 def test_a_home_lab_runs_for_ten_years(tmp_path):
     assert "1 passed" in simulate(tmp_path, "--case", "ten_years")
+
+
+@pytest.mark.long
+@pytest.mark.timeout(3000)
+def test_the_fixed_batch_passes_and_reaches_every_part(tmp_path):
+    output = simulate(tmp_path, "--seed", "1-100", "--jobs", "2", "--reach", "--functions")
+    assert float(re.search(r"functions of all areas: .*\(([\d.]+)%\)", output)[1]) >= 85

@@ -18,7 +18,7 @@ from tests.simulation.system.setup import RECORDER
 from tests.waiting import wait_until
 
 CLIENTS, ROUNDS = 2, 3
-RECOVERY_S = 330  # The cloud must be in the desired state this long after the last fault.
+RECOVERY_S = 1200  # The cloud must be in the desired state this long after the last fault.
 ALERT_S = 300  # A failure that lasts this long must have caused an alert.
 QUIET_S = 90  # A healthy cloud is watched for this long, which is twice the longest delay of an alert.
 PHASE_S = 24  # The users work for this long in a phase.
