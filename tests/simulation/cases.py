@@ -15,6 +15,7 @@ from nova0.agents.conductor import ConductorAgent
 from nova0.cli import asking
 from nova0.controller.compute.operations.boot import Boot
 from nova0.controller.conductor.operation import RetryAfter
+from nova0.controller.volume.operations.migrate import Migrate
 from nova0.controller.workflows.copy_server import CopyServer
 from nova0.host.virt.fake import FakeDriver
 from nova0.host.volumes.fake import FakeVolumeDriver
@@ -156,6 +157,29 @@ def restore_after_a_failed_deletion():
         wait_until(lambda: cloud.status_of(id) == "ERROR")
         done = cloud.controller.run("restore", place, "--server", id, "--yes", code=1)
     assert not cloud.sql("SELECT 1 FROM operation WHERE kind = 'recover'"), done.stdout + done.stderr
+
+
+def restore_after_an_alert():
+    """An alert that was newer than the restored backup got no closing message."""
+    (cloud := Cloud()).start(has_standby=False)
+    cloud.controller.run("backup", place := str(cloud.folder / "backup.tar"))
+    with faults.power_cut(cloud, cloud.host, None):
+        wait_until(lambda: cloud.webhook.has("the host is down"), "the alert", unattended.ALERT_S, 1)
+        cloud.controller.run("restore", place, "--yes")
+    wait_until(lambda: not cloud.webhook.open, "its end", unattended.ALERT_S, 5)
+
+
+def restore_during_a_volume_migration():
+    """A restore forgot the copy that a migration had begun, and nothing could adopt or delete it."""
+    cloud = _started()
+    volume = cloud.admin.need("volumes")
+    cloud.controller.run("backup", place := str(cloud.folder / "backup.tar"))
+    Migrate.decide = lambda self: RetryAfter(seconds=1)
+    cloud.admin.call("POST", f"/volume/v3/volumes/{volume}/action", {"os-migrate_volume": {}})
+    wait_until(lambda: [one[2] for one in cloud.operations()] == ["decide"], cloud.operations)
+    cloud.controller.run("restore", place, "--yes")
+    recoveries.accept(cloud)
+    assert [id for pool in cloud.pools().values() for id in pool.volumes] == [volume]
 
 
 def promotion_after_an_alert():

@@ -52,7 +52,7 @@ class Webhook:
             return []
         KERNEL.counts["alerts"] += 1
         self.began += message["began"]
-        self.open |= {one["id"]: one for one in message["began"]}
+        self.open |= {one["id"]: one | {"arrived_at": time.monotonic()} for one in message["began"]}
         for one in message["ended"]:
             self.open.pop(one["id"], None)
         return []

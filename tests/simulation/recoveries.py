@@ -41,6 +41,9 @@ def promote(cloud, rng, replace=False):
             cloud.wait_for_work(rng)
         cloud.power_off(old)
     cloud.wait_for_loss()
+    for id, alert in list(cloud.webhook.open.items()):  # The copy lacks the controller's last alerts.
+        if alert["arrived_at"] > cloud.copied_until() and alert["check"] != "controller":
+            del cloud.webhook.open[id]
     with cloud.rolling_back(cloud.copied_until()):
         if _interrupt(cloud, new, rng, "standby", "promote", "--yes"):
             cloud.power_on(new)

@@ -48,13 +48,15 @@ class Kept:
     """Follows the resources that the owner has created. None may disappear before its time."""
 
     def __init__(self, lab):
-        self._lab, self._until, self._parents = lab, {}, {}
+        self._lab, self._until, self._parents, self._released = lab, {}, {}, set()
         lab.cloud.on_rollback.append(lambda _: self.clear())
 
     def add(self, id, for_s=None, parent=""):
-        self._until[id], self._parents[id] = KERNEL.true_time() + (for_s or float("inf")) - 5, parent
+        if self._released.isdisjoint((id, parent)):  # A deletion may overtake the answer.
+            self._until[id], self._parents[id] = KERNEL.true_time() + (for_s or float("inf")) - 5, parent
 
     def release(self, id, after_s=0):
+        self._released.add(id)
         for one in self._until:
             if id in (one, self._parents[one]):
                 self._until[one] = min(self._until[one], KERNEL.true_time() + after_s - 5)
@@ -108,7 +110,7 @@ class Rules:
             return
         if state == "done" and (after not in wanted or (row.kind.endswith("migrate") and host == source)):
             KERNEL.fail(f"{row.kind} of {row.subject} is done, and has left it {after} on {host}")
-        also = ["error"] * (row.kind in ERROR_AFTER_ROLLBACK) + ["stopped"] * (
+        also = ["error"] * (row.kind in ERROR_AFTER_ROLLBACK) + ["stopped", "active"] * (
             before == "paused"
         )  # Its memory is lost.
         is_as_before = host == source and after in (before, *also)

@@ -25,7 +25,8 @@ from tests.waiting import wait_until
 MEAN_PAUSE_S = 1.0
 # A forgotten operation leaves a copy for three days, or files until its server is deleted (docs/how-to/restore.md).
 LEFTOVER_FILES = r": ((shared )?(disks|folders)|records|(disks|snapshots) of \S+): too many .*, missing \[\]"
-AFTER_A_ROLLBACK = re.compile(f": (volume )?copies: |{LEFTOVER_FILES}")
+# A forgotten migration of a volume leaves a row for its copy.
+AFTER_A_ROLLBACK = re.compile(f": (volume )?copies: |^volumes in mid-migration|{LEFTOVER_FILES}")
 CHOICES = {
     "shelved_offload_time": (-1, 0, 60),
     "reclaim_instance_interval": (0, 3600, 3600),

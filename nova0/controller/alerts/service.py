@@ -140,7 +140,11 @@ def inherit(announced: dict[str, Record]) -> None:
 
 
 def carry_over(comparison: Comparison) -> Iterator[str]:
-    """Keep the destinations as they were before the restore, so that no alert goes to a former one or is lost."""
+    """Keep the destinations and their open alerts as they were before the restore.
+
+    No alert then goes to a former destination, and each that was sent gets its closing message."""
+    for fact in comparison.later(FactRow, "name IN (?, ?)", RECORDS_FACT, DELIVERIES_FACT):
+        FactRow.put(name=fact.name, value=fact.value)
     for old, new in comparison.pairs(DestinationRow, "id"):
         if new is None:
             old.delete_instance()

@@ -68,7 +68,7 @@ def compare(context: OperationContext, *, apply: bool, adopt: bool, choose: Coll
 
 
 def discard(context: OperationContext, name: str) -> None:
-    """Delete a conflicting copy (ID@HOST). Raise BadArguments unless the store uses another existing copy."""
+    """Delete a conflicting copy (ID@HOST). Raise BadArguments unless the store uses another, or it has no owner."""
     inventory, (id, _, host) = Inventory(context), name.partition("@")
     found = next((one.difference for one in _find(context, inventory, ()) if name in one.spare_copies), None)
     if found is None:

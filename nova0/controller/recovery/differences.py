@@ -162,6 +162,7 @@ def of_volume(inventory: Inventory, id: str, choose: Collection[str], is_needed:
         found.update = partial(volume_rows.adopt, id, *copies[newest], details)
         found.difference.lost = details.lost if details else adoption.UNKNOWN["volume"]
         found.is_optional = not is_needed
+        found.spare_copies = [] if volume.label or is_needed else list(copies)  # It cannot be adopted.
         return found
     current = f"{row.id_in_pool}@{row.host}"
     if list(copies) == [current]:

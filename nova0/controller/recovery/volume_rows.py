@@ -84,7 +84,10 @@ def adopt(volume_id: str, host: str, copy: VolumeCopy, details: adoption.Details
     """Create the row of a volume that is newer than the store."""
     volume = copy.volume
     if volume.label is None:
-        raise Conflict(f"Its owner is unknown. Use `nova0 export --local --volume VOLUME` on {host} to save its data.")
+        raise Conflict(
+            "Its owner is unknown, as for the copy of an unfinished migration. Use `nova0 export --local --volume "
+            f"VOLUME` on {host} to save its data, or `nova0 store accept --discard {volume.id}@{host}` to delete it."
+        )
     if VolumeRow.one("id", volume_id) is None:
         create(
             SavedVolume(

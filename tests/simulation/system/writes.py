@@ -49,9 +49,10 @@ def _is_durable():
 def own_disk(*paths):
     """Return the disk that may lose the caller's change of these paths, or None. No other disk will undo the change."""
     root = str(KERNEL.root)
-    if not all(path.startswith(root) and not NOT_ON_A_DISK.search(path.removeprefix(root)) for path in paths):
+    if not all(path.startswith(root) and "/proc/" not in path for path in paths):
         return None
-    own = None if _is_durable() else KERNEL.current.computer.disk
+    is_on_a_disk = not any(NOT_ON_A_DISK.search(path.removeprefix(root)) for path in paths)
+    own = KERNEL.current.computer.disk if is_on_a_disk and not _is_durable() else None
     found = (disk.status(name) for path in paths for name in (path, os.path.dirname(path)))
     settle({*paths, *(one.st_ino for one in found if one)}, except_on=own)
     return own
