@@ -364,7 +364,8 @@ class Cloud(ABC):
 
     def _wait_for_host(self, host, state):
         def has_state():
-            return self.get(f"/v2.1/os-services?host={host}&binary=nova-compute")[0]["state"] == state
+            services = self.get(f"/v2.1/os-services?host={host}") + self.get(f"{VOLUMES}/os-services")
+            return {one["state"] for one in services if one["host"].partition("@")[0] == host} == {state}
 
         wait_until(has_state, f"{host} is {state}", self.timeout_s, 1)
 

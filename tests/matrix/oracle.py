@@ -16,7 +16,7 @@ from tests.waiting import wait_until
 
 MAX_REFUSALS = 6
 PATIENCE_S = 25  # After this time, the state that an operation waits for is ended.
-INTERNAL = re.compile(r"Traceback|\[Errno \d+\]|\b[A-Z]\w+(Error|Exception)\b|\w\.c: ?\d*|Failed to freeze|HTTP 500")
+INTERNAL = re.compile(r"Traceback|\[Errno (?!28)|\b[A-Z]\w+(Error|Exception)\b|\w\.c: ?\d*|Failed to freeze|HTTP 500")
 UNSUPPORTED = re.compile(r"driver .*(does not support|cannot)|not an OCI container")
 # These commands only show something, or are advised for a host that is lost for good.
 NO_REMEDY = re.compile(
@@ -79,7 +79,7 @@ class Trial:
         is_reusable = self.tidy()
         self.check_reports()
         if not (state.is_fault or row.first == (LOSE_HOST,)):
-            assert not cloud.alerts[alerts:], f"an alert was sent without a fault: {cloud.alerts[alerts:]}"
+            assert not (sent := self.unexplained(cloud.alerts[alerts:])), f"an alert was sent without a fault: {sent}"
         return self.fixture if is_reusable else None
 
     # The operation
@@ -318,7 +318,10 @@ class Trial:
         if self.state.is_fault:
             wait_until(is_named, lambda: f"a {what} that names the state, among {found()}", self.cloud.timeout_s, 2)
         else:
-            assert not found(), f"there is a {what} without a fault: {found()}"
+            assert not self.unexplained(found()), f"there is a {what} without a fault: {found()}"
+
+    def unexplained(self, reports):
+        return [one for one in reports if not (self.state.may_be_reported and self.state.is_named_in(one))]
 
 
 def wait_for_none(cloud, what, found):

@@ -12,6 +12,7 @@ class State:
     named = ""  # A refusal or a health issue that gives this state as its cause matches this pattern.
     is_status = False  # The state is a status of the server, so the next change of the status ends it.
     is_fault = False  # A health issue and an alert must report the state.
+    may_be_reported = False  # They may report it, although it is no fault of the cloud.
     may_delay = False  # An operation may wait for the end of the state instead of being refused.
     needs_equipment = False
 
@@ -70,7 +71,7 @@ class Locked(State):
 
 
 class FullGuest(State):
-    named = "no space left"
+    named, may_be_reported = "no space left|file system .* is nearly full", True
 
     def begin(self):
         self.cloud.fill_guest()
