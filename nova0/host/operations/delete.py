@@ -7,11 +7,12 @@ what is still to be removed.
 from __future__ import annotations
 
 import shutil
+from contextlib import suppress
 
 from nova0.host.guests.guests import Guests
 from nova0.host.guests.records import checked_uuid
 from nova0.host.operations import instant
-from nova0.objects.errors import DriverError, NetworkError, Stale, VolumeError
+from nova0.objects.errors import DriverError, InstanceNotFound, NetworkError, NotSupported, Stale, VolumeError
 from nova0.objects.instance import storage_of
 from nova0.system.crashpoints import crash_point
 from nova0.system.threads import offload
@@ -83,6 +84,9 @@ def remove(guests: Guests, uuid: str) -> None:
 
 def remove_unassigned(guests: Guests, uuid: str, generation: int) -> None:
     """What was unassigned when this generation was reported to the store; left alone if it has grown since."""
+    if (record := guests.records.get(uuid)) and record.generation <= generation:
+        with suppress(NotSupported, InstanceNotFound):  # A deferred deletion may hold the lock, and wait for a volume.
+            guests.volumes.driver_of(uuid).abandon(uuid)
     with guests.overtaking(uuid, generation), guests.locks.hold(uuid):
         if guests.records.highest(uuid) <= generation:
             guests.records.add_tombstone(uuid, max(generation, 1))

@@ -82,6 +82,10 @@ class GuestVolumes(ABC):
         """Return the guest's monitor, or None if this driver's guests cannot open local volumes directly."""
         return None
 
+    def abandon(self, uuid: str) -> None:
+        """Fail the I/O of a guest that has lost its volumes for good, if its removal would otherwise wait for them."""
+        return
+
     @abstractmethod
     def mirrors(self) -> Mirrors: ...
 

@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from functools import partial
+from pathlib import Path
 
 import gevent
 import msgspec
@@ -126,6 +127,14 @@ class ContainerVolumes(GuestVolumes):
             del setup.volumes[attachment_id]
             setup.save(guest)
             (guest.directory / volume_mount.lock_name(attachment_id)).unlink(missing_ok=True)
+
+    def abandon(self, uuid: str) -> None:
+        """Kill the storage daemons, in which an unmount would wait for `volume_reconnect_delay_s`."""
+        guest = self._driver.guest(uuid)
+        for id in Setup.of(guest).volumes:
+            with suppress(OSError, DriverError):  # The volume is being mounted or unmounted.
+                if pid := _mounted_by(guest, id):
+                    os.kill(int(Path(f"/proc/{pid}/root{volume_mount.DISK}.pid").read_text()), signal.SIGKILL)
 
     def mirrors(self) -> Mirrors:
         raise NotSupported(f"{self._driver.host}: the volume of a running container cannot be moved: stop it first")
