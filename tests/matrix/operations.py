@@ -160,7 +160,7 @@ ROWS = {
         "restore-copy recover",
         before=(_BACK_UP,),
     ),
-    "plan": Row(_RUN_PLAN, "save_volumes", before=(_PLAN,), after=(OVERWRITE, _RESTORE_PLAN)),
+    "plan": Row(_RUN_PLAN, before=(_PLAN,), after=(OVERWRITE, _RESTORE_PLAN)),
     "restore-plan": Row(_RESTORE_PLAN, "restore_plan_backup", before=(_PLAN, _RUN_PLAN, OVERWRITE)),
     "attach-volume": Row(
         run("volume attach spare web", changes="volumes"),
@@ -197,7 +197,7 @@ ROWS |= {
         "restore-volume": Row(_RESTORE_VOLUME, "backup.restore", before=(_BACK_UP_VOLUME, OVERWRITE)),
         "detach-volume": Row(_DETACH, "detach_volume"),
         "extend-volume": Row(run("volume extend data 2", changes="volumes"), "volume.resize extend_volume"),
-        "migrate-volume": Row(run("volume migrate data lab1", changes="volumes"), "volume.migrate volume.drop_copy"),
+        "migrate-volume": Row(run("volume migrate data lab1", changes="volumes"), "volume.migrate"),
         "swap-volume": Row(
             request(
                 "PUT",

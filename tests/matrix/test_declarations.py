@@ -24,9 +24,10 @@ OTHER_KINDS = {
     NO_SERVER: "cache-images create-class import-image volume.manage_existing volume.upload",
     "It works on a whole project.": "empty reset purge",
     "It needs a second cloud.": "cell_boot cell_move cell_snapshot",
-    "It needs a server that boots from a volume.": "volume.reimage",
+    "It needs a server that boots from a volume.": "volume.reimage save_volumes",
     "It starts a temporary server from a backup, and leaves the original alone.": "boot-test",
     "It restores a volume whose host is lost.": "volume.recover",
+    "It only cleans up after another operation on a volume.": "volume.drop_copy",
     "Only the EC2 API requests it.": "extend_root_disk",
     NEEDS_CD: "change_cdrom",
 }

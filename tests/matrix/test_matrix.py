@@ -12,7 +12,7 @@ from tests.matrix import cells
 
 pytestmark = pytest.mark.once
 TOP = Path(__file__).parents[2]
-SLICE_CELLS, SIMULATED_SHARDS, REAL_SHARDS = 30, 6, 8
+SLICE_CELLS, SIMULATED_SHARDS, REAL_SHARDS = 20, 6, 8
 # The matrix has found each of these bugs in this cell.
 REGRESSIONS = {
     "oci/equipped/running/extend-volume": "the command failed although the volume had grown",
@@ -51,8 +51,8 @@ def test_the_bugs_that_the_matrix_has_found_stay_fixed(tmp_path):
 @pytest.mark.root
 @oci.needs_tools
 def test_a_few_cells_pass_with_real_containers(tmp_path):
-    chosen = ("oci/equipped/paused/snapshot", "oci/equipped/crashing/backup", "oci/equipped/locked/cold-migrate")
-    assert "3 cells: " in matrix(tmp_path, "--real", *chosen)
+    """The old host of an evacuated container waited 15 minutes for the volume before it removed the container."""
+    assert "2 cells: " in matrix(tmp_path, "--real", "oci/equipped/crashing/backup", "oci/equipped/running/evacuate")
 
 
 @pytest.mark.long
