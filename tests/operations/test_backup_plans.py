@@ -6,6 +6,7 @@ from nova0.controller.compute import backup_health, backup_plans
 from nova0.controller.compute.operations import save_volumes
 from nova0.controller.db.compute_tables import BackupPlanRow
 from nova0.controller.volume.backups import sets
+from nova0.controller.volume.tables import VolumeBackupRow
 from nova0.host.operations import snapshots
 from nova0.objects.errors import NoSpace
 from tests.operations import checker
@@ -221,6 +222,14 @@ def test_copies_end_with_their_image_and_are_bounded_across_plans(world, option)
     assert world.request("DELETE", f"/image/v2/images/{backups(world, server)[1]['image_id']}").ok
     tick(world)
     assert counts() == [1] and len(world.sql("SELECT id FROM volume_snapshot")) == 1
+
+
+def test_a_backup_that_is_larger_than_its_volume_is_refused_before_the_server_stops(world):
+    server, volume = with_volume(world)
+    run(world, add(world, server_id=server, makes="backup"))
+    world.services.store.write(lambda: VolumeBackupRow.change({"volume_id": volume}, size_gb=2))
+    asked = restore(world, server, backups(world, server)[0])
+    assert asked.status == 409 and f"`nova0 volume extend {volume} 2`" in str(asked.body)
 
 
 def test_managed_volume_backups_have_an_allowance(world, option):

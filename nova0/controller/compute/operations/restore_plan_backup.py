@@ -122,5 +122,8 @@ def _restorable(uuid: str, volumes: dict[str, str]) -> list[tuple[VolumeRow, Vol
         work.require(backup, "be restored", "available")
         if not keys.are_same(backup.key_id, volume.key_id):
             raise Conflict(f"The encryption of volume {volume_id} has changed since the backup. Leave the volumes out.")
+        if volume.size_gb < backup.size_gb:  # The restore of an older copy can shrink a volume.
+            extend = f"nova0 volume extend {volume_id} {backup.size_gb}"
+            raise Conflict(f"Volume {volume_id} is smaller than its backup. Run `{extend}` first.")
         found.append((volume, backup))
     return found
