@@ -331,6 +331,25 @@ def test_nobody_joins_an_affinity_group_whose_only_member_is_between_two_hosts(w
     assert world.show(world.boot(**hints))[HOST] == "lab1" and used_mb(world) == {"lab1": 128}
 
 
+def test_a_confirmed_server_that_could_not_start_is_not_shown_as_active(world, monkeypatch):
+    server = world.boot(host="lab1")
+    with monkeypatch.context() as patch:
+        patch.setattr(world.machines["lab2"].driver, "start", _broken)
+        patch.setattr(world.machines["lab1"].driver, "define", _broken)
+        world.act(server, "migrate", {"host": "lab2"})
+        assert world.rested(server)["status"] == "VERIFY_RESIZE"
+    assert world.do(server, "confirmResize")["status"] == "SHUTOFF"
+
+
+def test_a_guest_that_a_failed_move_could_not_stop_still_resumes_after_a_reboot_of_its_host(world, monkeypatch):
+    server, host = world.boot(host="lab1"), world.machines["lab1"]
+    with monkeypatch.context() as patch:
+        patch.setattr(host.driver, "shut_down", _broken)
+        world.act(server, "migrate")
+        assert world.rested(server)["status"] == "ACTIVE"
+    assert (record := host.guests.records.get(server)).run and record.leased
+
+
 def test_a_source_that_hangs_while_it_cleans_up_holds_up_no_confirm(world, monkeypatch):
     server = world.boot(host="lab1")
     world.do(server, "migrate", {"host": "lab2"})

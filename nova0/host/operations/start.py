@@ -8,6 +8,8 @@ it asked, so that no delay on the way can stretch it.
 from __future__ import annotations
 
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from nova0.host.guests.guests import Guests, Progress
 from nova0.host.operations import instant, prepare
@@ -24,9 +26,14 @@ from nova0.system.crashpoints import crash_point
 def start(guests: Guests, uuid: str, generation: int) -> GuestInfo:
     """See ComputeAPI.start."""
     with guests.work_on(uuid, generation):
-        is_held = instant.is_held(guests, guests.record(uuid, generation).instance)
-        found = guests.driver.find(uuid)
+        record, found = guests.record(uuid, generation), guests.driver.find(uuid)
+        is_held = instant.is_held(guests, record.instance)
         if found is not None and found.power_state in (PowerState.RUNNING, PowerState.PAUSED) and not is_held:
+            if found.power_state == PowerState.RUNNING and not (record.run or record.by_person):
+                with _asking_controller(guests, uuid):  # Its shutdown has failed. It must resume after a reboot again.
+                    guests.conductor().may_start(uuid, generation)
+                record.leased = record.run = True
+                guests.records.keep(record)
             return guests.info(uuid, found)
         start_with_permission(guests, uuid, generation, found)
         return guests.info(uuid)
@@ -49,19 +56,25 @@ def start_with_permission(guests: Guests, uuid: str, generation: int, found: Fou
         _start(guests, uuid, generation, found)
 
 
-def _start(guests: Guests, uuid: str, generation: int, found: Found | None) -> None:
+@contextmanager
+def _asking_controller(guests: Guests, uuid: str) -> Iterator[None]:
     try:
-        if found is None or (found.generation < generation and found.power_state != PowerState.SUSPENDED):
-            define_again(guests, uuid, generation)
-        _connect_volumes(guests, uuid)
-        asked_at = time.monotonic()
-        lease_ms = guests.conductor().may_start(uuid, generation)
+        yield
     except (Unreachable, CallTimeout, Busy, ControllerUnavailable) as error:
         raise StartRefused(
             f"{guests.host}: cannot start {uuid}: the controller did not permit it ({error}); nothing was started: "
             "try again when the controller responds",
             unanswered=True,
         ) from error
+
+
+def _start(guests: Guests, uuid: str, generation: int, found: Found | None) -> None:
+    with _asking_controller(guests, uuid):
+        if found is None or (found.generation < generation and found.power_state != PowerState.SUSPENDED):
+            define_again(guests, uuid, generation)
+        _connect_volumes(guests, uuid)
+        asked_at = time.monotonic()
+        lease_ms = guests.conductor().may_start(uuid, generation)
     crash_point("host.start.permitted")
     record = guests.record(uuid, generation)
     guests.disk(uuid, record.instance.disk)  # raises where its shared storage is away

@@ -16,7 +16,7 @@ from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest
 from nova0.controller.hosts import deferred_calls
 from nova0.controller.servers import instances
-from nova0.objects.states import TaskState, VmState
+from nova0.objects.states import PowerState, TaskState, VmState
 
 CONFIRM = Task(name="confirmResize", allowed=on_a_host(VmState.RESIZED), state=TaskState.RESIZE_CONFIRMING)
 
@@ -54,6 +54,8 @@ class ConfirmResize(StagedOperation[ConfirmState]):
             raise Failed(
                 f"{host} has a newer state of the server than the database: check the server again in a minute"
             )
+        if found.power_state == row.power_state == PowerState.SHUTDOWN:  # For example, it has failed to start there.
+            self.state.was_running = False
 
         def commit() -> None:
             migration = MigrationRow.known("uuid", self.state.migration_id)
