@@ -26,13 +26,14 @@ CONFLICTS = (
 CONSEQUENCES = (
     "^drain: .* is not empty",
     "^boot-test: .*(could not be restored|does not start)",
-    "was deleted here at generation|: the (volume|backup) was deleted",
+    "was deleted here at generation|: the (volume|backup) was deleted|: volume \\S+ was deleted",
     "^migrate-server: .* is incomplete",
     "The server could not mirror the volume",
     "see `openstack volume message list`|a volume snapshot failed or was deleted",
 )
 FAILURES = {
     f"{INJECTED}|The volume's back end failed": DRIVERS,
+    "is paused for a volume swap|has not finished an earlier swap": DRIVERS | CRASHES,  # Its rollback is repeated.
     "no agent serves 'conductor'|no such agent is known|is unreachable|restarted during the migration": CRASHES,
     "is down: no heartbeats|could not cache every image|has capacity for the copy": CRASHES,  # A restart takes time.
     "is not running|the guest resumed before|guest stopped on|did not stay up": {"guest_failures"},

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from nova0.controller.conductor.base import Operation
 from nova0.controller.conductor.execution import Execution
 from tests.simulation import reach
+from tests.simulation.system.kernel import KERNEL
 
 
 @dataclass
@@ -15,11 +16,13 @@ class Observers:
 
 
 def observe():
-    observers, seen, run_step, run = Observers(), set(), Operation.run_step, Execution.run
+    observers, seen, run_step, run = Observers(), {}, Operation.run_step, Execution.run
 
     def observed_step(operation):
         reach.COUNTS[f"operation {operation.row.kind}"] += operation.row.uuid not in seen
-        seen.add(operation.row.uuid)
+        if seen.get(operation.row.uuid) != operation.step:
+            KERNEL.note(f"step {operation.row.kind}.{operation.step} of {operation.row.subject}")
+        seen[operation.row.uuid] = operation.step
         for callback in observers.before_step:
             callback(operation)
         outcome = None

@@ -63,6 +63,7 @@ def promote(cloud, rng, replace=False):
 def evacuate(cloud, rng):
     """Fence a dead host, and rebuild its servers elsewhere. It then returns with its old guests."""
     host = _lose_host(cloud)
+    volumes = cloud.sql("SELECT id FROM volume WHERE host = ?", host.name)
     for (id,) in cloud.sql("SELECT uuid FROM instance WHERE host = ? AND deleted_at IS NULL", host.name):
         if id != cloud.pet:
             refused = refusal(cloud.admin.call, "POST", f"/v2.1/servers/{id}/action", {"evacuate": {}})
@@ -71,7 +72,8 @@ def evacuate(cloud, rng):
     cloud.power_on(host)
     gevent.sleep(rng.uniform(0, 5))
     cloud.controller.run("fence", "--undo", host.name)
-    if cloud.sql("SELECT 1 FROM kept_copy"):  # A user has restored a server of that host, whose old guest is kept.
+    elsewhere = cloud.sql("SELECT id FROM volume WHERE host IS NOT ?", host.name)
+    if cloud.sql("SELECT 1 FROM kept_copy") or set(volumes) & set(elsewhere):  # A restore keeps the old copies.
         accept(cloud)
 
 

@@ -4,6 +4,7 @@ import json
 
 from nova0.host.volumes.driver import CAPTURE_SNAPSHOT
 from nova0.objects.network.topology import tap_name
+from nova0.objects.states import PowerState
 from tests.operations.checker import _differ as differ
 from tests.simulation import causes
 from tests.simulation.cloud import ON
@@ -29,14 +30,15 @@ STARTS_AGAIN = ("rebuild", "restore_snapshot", "restore_plan_backup", "restore_b
 ERROR_AFTER_ROLLBACK = ("rebuild", "restore_backup")
 _GOOD = "status IN ('available', 'restoring', 'backing-up')"
 _PLAN_COPIES = f"""
-    SELECT p.id, c.volume_id, c.id FROM backup_plan AS p JOIN (
-        SELECT id, volume_id, plan_id FROM volume_snapshot WHERE {_GOOD} AND NOT is_managed
-        UNION ALL SELECT id, volume_id, plan_id FROM volume_backup WHERE {_GOOD} AND NOT is_managed
+    SELECT p.id, c.volume_id, c.id, c.created_at FROM backup_plan AS p JOIN (
+        SELECT id, volume_id, plan_id, created_at FROM volume_snapshot WHERE {_GOOD} AND NOT is_managed
+        UNION ALL SELECT id, volume_id, plan_id, created_at FROM volume_backup WHERE {_GOOD} AND NOT is_managed
     ) AS c ON c.plan_id = p.id
-    UNION ALL SELECT p.id, server.value, i.id FROM backup_plan AS p
+    UNION ALL SELECT p.id, server.value, i.id, i.created_at FROM backup_plan AS p
         JOIN image_properties AS type ON type.key = 'backup_type' AND type.value = p.period || '-' || substr(p.id, 1, 8)
         JOIN image_properties AS server ON server.owner = type.owner AND server.key = 'instance_uuid'
         JOIN image AS i ON i.id = type.owner AND i.status = 'active' AND i.deleted_at IS NULL
+    ORDER BY 4, 3
 """
 _EXISTING = """
     SELECT uuid FROM instance WHERE deleted_at IS NULL UNION ALL SELECT id FROM volume
@@ -91,7 +93,10 @@ class Rules:
     def _note_state(self, operation):
         row = operation.row
         if row.subject_kind == "server" and self._began.get(row.subject, [""])[0] != row.uuid:
-            self._began[row.subject] = row.uuid, *self._state(row.subject)
+            state, host = self._state(row.subject)
+            guests = [self._cloud.guests(one).get(row.subject, {}) for one in self._cloud.hosts if one.name == host]
+            is_paused = state == "active" and guests and guests[0].get("power") == PowerState.PAUSED
+            self._began[row.subject] = row.uuid, state, host, is_paused  # A failed resume may await its retry.
 
     def _state(self, server):
         return self._sql("SELECT vm_state, host FROM instance WHERE uuid = ?", server)[0]
@@ -102,7 +107,7 @@ class Rules:
         if row.subject_kind != "server" or self._began.get(row.subject, [""])[0] != row.uuid or cloud.is_rolling_back:
             return
         [(state, is_past_return)] = self._sql("SELECT state, past_return FROM operation WHERE uuid = ?", row.uuid)
-        (_, before, source), (after, host) = self._began[row.subject], self._state(row.subject)
+        (_, before, source, was_paused), (after, host) = self._began[row.subject], self._state(row.subject)
         wanted = ENDS.get(row.kind, (before,))
         if row.kind in STARTS_AGAIN:
             wanted = ("stopped", "active") if before == "stopped" else ("active",)
@@ -110,9 +115,8 @@ class Rules:
             return
         if state == "done" and (after not in wanted or (row.kind.endswith("migrate") and host == source)):
             KERNEL.fail(f"{row.kind} of {row.subject} is done, and has left it {after} on {host}")
-        also = ["error"] * (row.kind in ERROR_AFTER_ROLLBACK) + ["stopped", "active"] * (
-            before == "paused"
-        )  # Its memory is lost.
+        also = ["error"] * (row.kind in ERROR_AFTER_ROLLBACK) + ["paused"] * bool(was_paused)
+        also += ["stopped", "active"] * (before == "paused")  # Its memory is lost.
         is_as_before = host == source and after in (before, *also)
         if state == "failed" and operation.undo and not is_past_return and not is_as_before:
             KERNEL.fail(
@@ -126,7 +130,8 @@ class Rules:
             return
         for machine in cloud.hosts:
             guest = cloud.guests(machine).get(id)
-            if guest and guest["power"] in ON and self._sql(_IS_UNFENCED, machine.name):
+            may_run = guest and guest["power"] in ON and guest["migration"] != "held"
+            if may_run and self._sql(_IS_UNFENCED, machine.name):
                 taps = {tap_name(port) for (port,) in self._sql(_PORTS_WITH_ADDRESSES, id)}
                 if lost := guest["macs"].keys() - taps:
                     KERNEL.fail(f"{id} runs on {machine.name}, but the addresses of {sorted(lost)} are free")
@@ -138,12 +143,12 @@ class Rules:
         if self._cloud.is_rolling_back:
             return
         current = {}
-        for plan, target, copy in self._sql(_PLAN_COPIES):
+        for plan, target, copy, _ in self._sql(_PLAN_COPIES):
             current.setdefault((plan, target), []).append(copy)
         self._volumes |= {id for (id,) in self._sql("SELECT id FROM volume WHERE project_id <> 'migration'")}
         for key in {**self._copies, **current}:
             good, known = current.get(key, []), self._copies.get(key, [])
-            ordered = [*known, *sorted(set(good) - set(known))]
+            ordered = [*known, *(one for one in good if one not in known)]
             for copy in (one for one in known if one not in good):
                 first = 0 if self._cloud.had_wrong_clock else ordered.index(copy)  # Such a clock changes the order.
                 newer = [one for one in ordered[first:] if one in good]

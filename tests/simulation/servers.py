@@ -25,8 +25,9 @@ from tests.waiting import wait_until
 MEAN_PAUSE_S = 1.0
 # A forgotten operation leaves a copy for three days, or files until its server is deleted (docs/how-to/restore.md).
 LEFTOVER_FILES = r": ((shared )?(disks|folders)|records|(disks|snapshots) of \S+): too many .*, missing \[\]"
-# A forgotten migration of a volume leaves a row for its copy.
-AFTER_A_ROLLBACK = re.compile(f": (volume )?copies: |^volumes in mid-migration|{LEFTOVER_FILES}")
+# A forgotten migration of a volume leaves a row for its copy, and a forgotten backup keeps its files for an import.
+FORGOTTEN_WORK = r"^volumes in mid-migration|^files of images: too many \[('backup-[\w-]+'(, )?)+\], missing \[\]"
+AFTER_A_ROLLBACK = re.compile(f": (volume )?copies: |{FORGOTTEN_WORK}|{LEFTOVER_FILES}")
 CHOICES = {
     "shelved_offload_time": (-1, 0, 60),
     "reclaim_instance_interval": (0, 3600, 3600),
@@ -106,8 +107,10 @@ class Servers(Administrator):
             call("POST", f"{NOVA0}/shares", {"share": share})
         self.uefi_image = self.tenant.create("images")
         patch = [{"op": "add", "path": "/hw_firmware_type", "value": "uefi"}]
-        call("PATCH", f"/image/v2/images/{self.uefi_image}", patch, "application/openstack-images-v2.1-json-patch")
-        assert self.iso and self.application_image and self.tenant.key
+        call("PATCH", f"/image/v2/images/{self.uefi_image}", patch, _JSON_PATCH)
+        patch = [{"op": "replace", "path": "/protected", "value": True}]  # An update would prune it.
+        call("PATCH", f"/image/v2/images/{self.application_image}", patch, _JSON_PATCH)
+        assert self.iso and self.tenant.key
         self.add_plan(tag="saved")
         if rng.random() < 0.7:
             cloud.controller.run("backup-plan", "add", "--all", "--to", str(self.repository))
@@ -234,7 +237,7 @@ class Servers(Administrator):
         for query, delete in {
             "backup_plan": lambda id: self.send("DELETE", f"{NOVA0}/backup-plans/{id}"),
             "(SELECT uuid AS id FROM instance WHERE deleted_at IS NULL)": lambda id: self.act(id, "forceDelete"),
-            "(SELECT id FROM image WHERE deleted_at IS NULL)": lambda id: self.send("DELETE", f"/image/v2/images/{id}"),
+            _UNPROTECTED_IMAGES: lambda id: self.send("DELETE", f"/image/v2/images/{id}"),
             "volume": self.delete_volume,
             "volume_backup": lambda id: self.send("DELETE", f"{VOLUMES}/backups/{id}"),
         }.items():
@@ -247,8 +250,10 @@ class Servers(Administrator):
 
 _FAILED_DELETIONS = f"""SELECT subject, request_id FROM operation WHERE kind = 'delete' AND error LIKE '%{INJECTED}%'
     AND subject IN (SELECT uuid FROM instance WHERE deleted_at IS NULL)"""
+_UNPROTECTED_IMAGES = "(SELECT id FROM image WHERE deleted_at IS NULL AND NOT protected)"
 _FAILED_UPLOADS = "SELECT id FROM image WHERE name IN ('app', 'imported') AND status <> 'active' AND deleted_at IS NULL"
 _FAILED_TO_START = """SELECT 1 FROM instance WHERE uuid = ? AND vm_state = 'error' AND task_state IS NULL
     AND uuid IN (SELECT subject FROM operation WHERE state = 'failed' AND past_return)"""
+_JSON_PATCH = "application/openstack-images-v2.1-json-patch"
 _QUOTAS = ("volumes", "snapshots", "backups")
 _TIMES = ({}, {}, {"time": "03:00"})
