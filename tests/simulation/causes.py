@@ -19,6 +19,7 @@ CONFLICTS = (
     r"Cannot '\S+' instance |status must be .* but current status is",
     r"Instance \S+ could not be found|deleted (in the meantime|during the migration)",
     "another request stopped it|was changed by another request|Nothing was changed$",
+    "must not be migrating|at check: The backup of volume .* was deleted",
     "is suspended, and cannot be notified|is no longer reserved for the server",
     "`nova0 restore PATH` was interrupted",  # A plan's test gives way to a request, and removes its files.
 )

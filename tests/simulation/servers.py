@@ -108,7 +108,7 @@ class Servers(Administrator):
         self.uefi_image = self.tenant.create("images")
         patch = [{"op": "add", "path": "/hw_firmware_type", "value": "uefi"}]
         call("PATCH", f"/image/v2/images/{self.uefi_image}", patch, _JSON_PATCH)
-        patch = [{"op": "replace", "path": "/protected", "value": True}]  # An update would prune it.
+        patch = [{"op": "replace", "path": "/visibility", "value": "public"}]  # An update prunes a private image.
         call("PATCH", f"/image/v2/images/{self.application_image}", patch, _JSON_PATCH)
         assert self.iso and self.tenant.key
         self.add_plan(tag="saved")
@@ -128,6 +128,10 @@ class Servers(Administrator):
             return self._count(f"{method} {path}", None, type(error).__name__)
         self._count(f"{method} {path} {body or ''}", answer.status_code, answer.text)
         return (answer.json() if answer.text.startswith("{") else True) if answer.ok else None
+
+    def boot_on(self, host):
+        """Create a server that nothing ties to its host."""
+        self.perform(lambda lab: lab.create(host=host), name="boot")
 
     def workflow(self, kind, body):
         return self.send("POST", f"{NOVA0}/operations/{kind}", body)
@@ -237,7 +241,7 @@ class Servers(Administrator):
         for query, delete in {
             "backup_plan": lambda id: self.send("DELETE", f"{NOVA0}/backup-plans/{id}"),
             "(SELECT uuid AS id FROM instance WHERE deleted_at IS NULL)": lambda id: self.act(id, "forceDelete"),
-            _UNPROTECTED_IMAGES: lambda id: self.send("DELETE", f"/image/v2/images/{id}"),
+            "(SELECT id FROM image WHERE deleted_at IS NULL)": lambda id: self.send("DELETE", f"/image/v2/images/{id}"),
             "volume": self.delete_volume,
             "volume_backup": lambda id: self.send("DELETE", f"{VOLUMES}/backups/{id}"),
         }.items():
@@ -250,7 +254,6 @@ class Servers(Administrator):
 
 _FAILED_DELETIONS = f"""SELECT subject, request_id FROM operation WHERE kind = 'delete' AND error LIKE '%{INJECTED}%'
     AND subject IN (SELECT uuid FROM instance WHERE deleted_at IS NULL)"""
-_UNPROTECTED_IMAGES = "(SELECT id FROM image WHERE deleted_at IS NULL AND NOT protected)"
 _FAILED_UPLOADS = "SELECT id FROM image WHERE name IN ('app', 'imported') AND status <> 'active' AND deleted_at IS NULL"
 _FAILED_TO_START = """SELECT 1 FROM instance WHERE uuid = ? AND vm_state = 'error' AND task_state IS NULL
     AND uuid IN (SELECT subject FROM operation WHERE state = 'failed' AND past_return)"""

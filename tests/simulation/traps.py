@@ -103,6 +103,26 @@ def outages(run):
     return _at_steps(run, "outage", 0.5, act)
 
 
+@contextmanager
+def lost_starts(run):
+    """Take a host away just after it has got the permission to start a guest. The first start is that of a boot."""
+    cloud, test, group = run.cloud, KERNEL.current, Group()
+    hosts = {one.name: one for one in cloud.hosts if one is not cloud.controller}
+
+    def passes(name):
+        machine = hosts.get(KERNEL.current.computer.name)
+        if name == "host.start.permitted" and machine and not group and _is_chosen(name, chance=1):
+            fault, duration_s = run.rng.choice((faults.isolation, faults.freeze)), run.rng.choice(OUTAGES_S)
+            test.loop.run_callback(group.spawn, run.checked, run.apply, fault, machine, lambda: gevent.sleep(duration_s))
+            gevent.sleep(0.1)
+
+    with _calling(reach.ON_CRASH_POINT, passes):
+        run.workload.boot_on(run.rng.choice(list(hosts)))
+        yield
+    gevent.sleep(0.1)
+    group.join()
+
+
 def interruptions(run):
     """Delete or reboot the subject of an operation, or cancel it."""
 
@@ -135,4 +155,4 @@ def guest_failures(run):
     return _at_steps(run, "guest failure", 0.6, act)
 
 
-ALL = (crash_points, crash_points, failing_drivers, failing_drivers, outages, interruptions, guest_failures)
+ALL = (crash_points, crash_points, failing_drivers, failing_drivers, outages, lost_starts, interruptions, guest_failures)

@@ -198,10 +198,13 @@ class Run(logging.Handler):
         action = self.rng.choice([*recoveries.ALL, *[recoveries.evacuate] * 3 * (self.kind is Servers)])
         wait_until(self.cloud.is_connected, "all machines are connected", RECOVERY_S, 2)
         self.need_standby()
+        if evacuates := action is recoveries.evacuate and self.kind is Servers:
+            for machine in self.cloud.hosts:  # Most other servers have a volume or a share on their host.
+                self.workload.boot_on(machine.name)
+            gevent.sleep(3)
         KERNEL.note(f"FAULT {action.__name__} begins")
         self.note_fault(action.__name__)
-        is_trapped = action is recoveries.evacuate and self.kind is Servers and self.rng.random() < 0.5
-        with self.trap(traps.failing_drivers) if is_trapped else nullcontext():
+        with self.trap(traps.failing_drivers) if evacuates and self.rng.random() < 0.5 else nullcontext():
             action(self.cloud, self.rng)
 
     def need_standby(self):
