@@ -182,6 +182,21 @@ def restore_during_a_volume_migration():
     assert [id for pool in cloud.pools().values() for id in pool.volumes] == [volume]
 
 
+def restore_after_a_volume_migration():
+    """After a failed request, `store accept` said that the database used a copy which the migration had deleted."""
+    cloud = _started()
+    path = f"/volume/v3/volumes/{cloud.admin.need('volumes')}"
+    cloud.controller.run("backup", place := str(cloud.folder / "backup.tar"))
+    cloud.admin.call("POST", f"{path}/action", {"os-migrate_volume": {}})
+    wait_until(lambda: not cloud.operations(), cloud.operations)
+    cloud.controller.run("restore", place, "--yes")
+    cloud.sql("UPDATE volume SET generation = 1 << 30")  # A request to the old host raises it above the host's.
+    [difference] = cloud.controller.json("store", "accept", code=None)["differences"]
+    assert difference["detail"].endswith("the database uses none"), difference
+    cloud.controller.run("store", "accept", "--choose", *difference["copies"])
+    assert not cloud.controller.json("store", "accept")["differences"]
+
+
 def promotion_after_an_alert():
     """The standby's alert about its controller got no closing message after a promotion."""
     cloud = _started()

@@ -23,6 +23,7 @@ REGRESSIONS = (
     "suspension",
     "restore_after_an_alert",
     "restore_during_a_volume_migration",
+    "restore_after_a_volume_migration",
     "restore_after_a_failed_deletion",
     "restore_during_a_copy",
     "crash_of_a_host_during_a_backup",
