@@ -26,6 +26,7 @@ from tests.simulation import crashes, decade, faults, recoveries, unattended
 from tests.simulation.cloud import Cloud
 from tests.simulation.faults import DAY_S
 from tests.simulation.power_cuts import (  # noqa: F401
+    power_cut_after_a_volume_backup,
     power_cut_after_removing_a_copy,
     power_cut_after_removing_a_standby,
     synchronized_writes,

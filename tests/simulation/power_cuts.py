@@ -14,6 +14,7 @@ from nova0.controller.image import storage
 from nova0.controller.replication import standby
 from nova0.replica import store_copy
 from nova0.system import atomic_file
+from tests.simulation import faults
 from tests.simulation.cloud import Cloud
 from tests.simulation.system.kernel import KERNEL
 from tests.simulation.system.process import Process
@@ -148,6 +149,18 @@ def power_cut_after_removing_a_copy():
             remove(directory, "id")
 
         assert (found := outcomes(write, lambda directory: names(storage.folder(directory)))) == {""}, found
+
+
+def power_cut_after_a_volume_backup():
+    """A power cut brought back a host's temporary copy of a volume, which stayed until the volume was deleted."""
+    (cloud := Cloud()).start(has_standby=False)
+    volume = cloud.admin.need("volumes")
+    for _ in range(4):
+        cloud.admin.call("POST", "/volume/v3/backups", {"backup": {"volume_id": volume}})
+        wait_until(lambda: not cloud.operations(), cloud.operations)
+        with faults.power_cut(cloud, cloud.host, None):
+            assert not (found := names(cloud.host.state / "volume-copies")), found
+        wait_until(cloud.is_connected)
 
 
 def power_cut_after_removing_a_standby():

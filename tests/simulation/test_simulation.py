@@ -14,6 +14,7 @@ REGRESSIONS = (
     "abandoned_copy_of_a_disk",
     "promotion_during_a_boot",
     "power_cut_after_removing_a_copy",
+    "power_cut_after_a_volume_backup",
     "power_cut_after_removing_a_standby",
     "promotion_after_an_alert",
     "promotion_after_a_missed_rotation",

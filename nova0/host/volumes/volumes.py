@@ -214,7 +214,7 @@ class Volumes:
                 self._refuse_deleted(volume.id)
                 self.drivers[volume.backend].tidy(volume.id)
                 for path in (self.machine.state_dir / COPIES).glob(f"{volume.id}.{'?' * 36}.part"):
-                    offload(path.unlink, missing_ok=True)
+                    offload(atomic_file.remove, path)
                 self._drop_copies(volume.id, CONTAINER)
         except (VolumeError, NoSpace, Stale) as error:
             LOG.warning("%s", error.message)
@@ -325,7 +325,7 @@ class Volumes:
                     with self._exports.hold(volume.id):
                         self._fill(driver, volume, image, check, in_place)
                 finally:
-                    offload(path.unlink, missing_ok=True)
+                    offload(atomic_file.remove, path)
 
     def _fill(self, driver: VolumeDriver, volume: Volume, image: Image, check: Check, in_place: bool) -> None:
         record = self._admit(volume, whole=False)
@@ -369,7 +369,7 @@ class Volumes:
 
     def _drop_copies(self, volume_id: str, copy_id: str) -> None:
         for path in (self.machine.state_dir / COPIES).glob(f"{volume_id}.{copy_id}.*"):
-            offload(path.unlink, missing_ok=True)
+            offload(atomic_file.remove, path)
 
     def _content(
         self, volume: Volume, image: ImageRef | None, key: VolumeKey | None, check: Check
