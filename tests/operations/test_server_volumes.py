@@ -166,6 +166,17 @@ def test_only_the_two_ends_of_a_live_migration_have_it_at_once(world):
     assert (world.rested(server)[HOST], world.exports()) == (source, [(volume, source)])
 
 
+def test_the_target_of_a_live_migration_gets_no_export_during_the_rollback(world, option):
+    _, _, server, (_, target) = apart(world)
+    [(attachment,)] = world.sql("SELECT id FROM volume_attachment")
+    option("fail", {"define": "*"}, "fake")
+    with world.held("drop_disk") as reached:
+        world.act(server, "os-migrateLive", LIVE | {"host": target})
+        reached()
+        with pytest.raises(InstanceNotFound):
+            world.machines[target].conductor().volume_connection(server, attachment)
+
+
 @pytest.mark.parametrize("how", ["detach", "delete", "evacuate"])
 def test_a_host_that_is_cut_off_loses_its_export(world, how):
     volume, _, server, (source, target) = apart(world)

@@ -106,7 +106,9 @@ def _may_run(server: InstanceRow) -> set[str]:
     if server.deleted_at is not None or not server.host:
         return set()
     condition = f"instance_uuid = ? AND migration_type = 'live-migration' AND status IN {_TAKING_IN}"
-    return {server.host, *(one.dest_compute for one in MigrationRow.where(condition, server.uuid) if one.dest_compute)}
+    condition += " AND dest_compute IN (SELECT host FROM claim WHERE instance_uuid = ?)"  # A rollback frees that first.
+    targets = MigrationRow.where(condition, server.uuid, server.uuid)
+    return {server.host, *(one.dest_compute for one in targets if one.dest_compute)}
 
 
 def withdraw(condition: Any) -> None:
