@@ -5,7 +5,7 @@ import re
 from tests.simulation.drivers import INJECTED
 
 CRASHES = {"kill", "crash", "crash_points"}
-OUTAGES = {"power_cut", "freeze", "isolation", "partition", "slow_link", "bad_network", "outages"}
+OUTAGES = {"power_cut", "freeze", "isolation", "partition", "slow_link", "bad_network", "outages", "fenced_host"}
 DRIVERS = {"broken_driver", "failing_drivers"}
 RECOVERIES = {"restore", "promote", "evacuate", "replace_host", "rotate_keys"}
 ALL = {*CRASHES, *OUTAGES, *DRIVERS, *RECOVERIES, "full_disk", "wrong_clock", "interruptions", "guest_failures"}
@@ -35,6 +35,7 @@ CONSEQUENCES = (
 FAILURES = {
     f"{INJECTED}|The volume's back end failed": DRIVERS,
     "is paused for a volume swap|has not finished an earlier swap": DRIVERS | CRASHES,  # Its rollback is repeated.
+    "no answer to conductor": CRASHES,
     "no agent serves 'conductor'|no such agent is known|is unreachable|restarted during the migration": CRASHES,
     "is down: no heartbeats|could not cache every image|has capacity for the copy": CRASHES,  # A restart takes time.
     "is not running|the guest resumed before|guest stopped on|did not stay up": {"guest_failures"},

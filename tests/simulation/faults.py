@@ -5,10 +5,12 @@ import time
 from contextlib import contextmanager
 from itertools import product
 
+from nova0.controller.backups import jobs
 from nova0.objects.errors import VolumeError
 from nova0.system import crashpoints
 from tests.simulation.system import loop, network
 from tests.simulation.system.kernel import KERNEL
+from tests.waiting import wait_until
 
 DAY_S = 86_400
 CLOCK_ERRORS_S = (-400 * DAY_S, -DAY_S, -400, 400, DAY_S, 400 * DAY_S, None)  # None resets the clock to 1970.
@@ -181,4 +183,42 @@ def failed_pool(lab):
     del pool.pool
 
 
-DAMAGE = (crashed_guest, lost_image, full_pool, failed_pool)  # Each yields a part of the alert that it must cause.
+@contextmanager
+def fenced_host(lab):
+    cloud = lab.cloud
+    used = {host for (host,) in cloud.sql(_USED_HOSTS)}
+    cloud.power_off(host := lab.rng.choice([one for one in cloud.hosts if one.name in used]))
+    wait_until(lambda: not cloud.controller.run("fence", host.name, code=None).returncode, "a fence", 300, 5)
+    yield "the host is fenced"
+    cloud.controller.run("fence", "--undo", host.name)
+    cloud.power_on(host)
+
+
+@contextmanager
+def lost_repository(lab):
+    """Unmount the destination of a plan until a retry has failed too. The plan must then recover by itself."""
+
+    def run_jobs(start):
+        before = cloud.sql(_LAST_BACKUP_JOB)
+        start()
+        wait_until(lambda: cloud.sql(_LAST_BACKUP_JOB) != before, "the next backup of the plan", 600, 5)
+        wait_until(lambda: not cloud.sql("SELECT 1 FROM backup_job WHERE finished_at IS NULL"), "its end", 600, 1)
+
+    cloud, [(plan,)] = lab.cloud, lab.sql("SELECT id FROM cloud_backup_plan")
+    aside = lab.repository.rename(cloud.folder / "aside")
+    run_jobs(lambda: cloud.controller.run("backup-plan", "run", plan, code=None))
+    yield "the backup of the cloud failed"
+    run_jobs(lambda: cloud.skip(jobs.RETRY_S))
+    aside.rename(lab.repository)
+    run_jobs(lambda: cloud.skip(jobs.RETRY_S))
+
+
+def damages(lab):
+    """Return the faults that can happen to a lab now. Each yields a part of the alert that it must cause."""
+    is_saved = bool(lab.sql("SELECT 1 FROM cloud_backup_plan")) and lab.repository.exists()
+    can_fence = lab.cloud.controller not in lab.cloud.hosts
+    return [crashed_guest, lost_image, full_pool, failed_pool, *[fenced_host] * can_fence, *[lost_repository] * is_saved]
+
+
+_USED_HOSTS = "SELECT host FROM instance WHERE deleted_at IS NULL UNION SELECT host FROM volume"
+_LAST_BACKUP_JOB = "SELECT max(id) FROM backup_job WHERE kind = 'backup'"

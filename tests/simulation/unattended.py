@@ -49,16 +49,14 @@ class Run(logging.Handler):
     def run_lab(self):
         """Let phases with one kind of fault follow each other, so that each failure has few possible causes."""
         rng = self.rng
-        phases = [self.calm, self.nights, self.storms, *map(self.trapped, rng.sample(traps.ALL, 3))]
-        for phase in (*rng.sample(phases, len(phases)), *[self.recovery] * rng.choice((0, 1, 1, 2))):
+        phases = [self.calm, self.nights, self.storms, self.damage, *map(self.trapped, rng.sample(traps.ALL, 3))]
+        for phase in (self.damage, *rng.sample(phases, len(phases)), *[self.recovery] * rng.choice((0, 1, 1, 2))):
             KERNEL.note(f"PHASE {phase.__name__}")
-            with nullcontext() if phase == self.nights else self.working():
+            with nullcontext() if phase in (self.nights, self.damage) else self.working():
                 phase()
             self.settle()
         if rng.random() < 0.2:
             self.lasting_failure(*rng.choice(faults.lasting(self.cloud)), is_refused=rng.random() < 0.5)
-        elif rng.random() < 0.7:
-            self.lasting_damage(rng.choice(faults.DAMAGE))
         self.settle()
         self.cloud.pet = ""
         self.workload.delete_everything()
@@ -223,17 +221,19 @@ class Run(logging.Handler):
         self.wait_for_alerts(must_end=True)
         before, what = len(webhook.began), f"an alert about {fault.__name__} on {machine.name}"
 
-        def await_alert():
-            if is_refused:  # The alert must then arrive when the destination works again.
-                self.apply(faults.failing_destination, machine, lambda: gevent.sleep(self.rng.uniform(60, 200)))
-            wait_until(is_reported, what, ALERT_S * (2 if is_refused else 1), 1)
+        self.apply(fault, machine, lambda: self.await_alert(is_reported, what, is_refused))
 
-        self.apply(fault, machine, await_alert)
-
-    def lasting_damage(self, fault):
+    def damage(self):
+        fault, is_refused = self.rng.choice(faults.damages(self.workload)), self.rng.random() < 0.3
+        KERNEL.note(f"FAULT {fault.__name__} begins")
         self.note_fault(fault.__name__)
         with fault(self.workload) as text:
-            wait_until(lambda: self.cloud.webhook.has(text), f"an alert that says '{text}'", ALERT_S, 5)
+            self.await_alert(lambda: self.cloud.webhook.has(text), f"an alert that says '{text}'", is_refused)
+
+    def await_alert(self, has_arrived, what, is_refused):
+        if is_refused:  # The alert must then arrive when the destination works again.
+            self.apply(faults.failing_destination, self.cloud.controller, lambda: gevent.sleep(self.rng.uniform(60, 200)))
+        wait_until(has_arrived, what, ALERT_S * (2 if is_refused else 1), 2)
 
     def wait_for_alerts(self, must_end):
         """Wait until each health issue has its alert. With `must_end`, all other alerts must have ended too."""
