@@ -410,7 +410,6 @@ def restore_point(lab, point):
 
 @action("SELECT server_id, backup FROM restore_point JOIN instance ON uuid = server_id WHERE deleted_at > 0", 0.7)
 def restore_deleted_server(lab, server, backup):
-    lab.history[:] = (one for one in lab.history if one.server != server)  # Its deletion no longer holds.
     lab.command("restore", str(lab.repository), "--backup", backup, "--server", server, "--yes")
 
 

@@ -226,6 +226,8 @@ class Servers(Administrator):
 
     def complaints(self):
         self._react_to_errors()
+        undone = {id for (id,) in self.sql(_BEFORE_RESTORES)}  # A restore brings a deleted server back.
+        self.history[:] = (one for one in self.history if one.request_id not in undone)
         found = [*checker.complaints(self), *self.data.complaints(), *self.rules.complaints(), *self.kept.complaints()]
         return [one for one in found if one and not (self.cloud.rollbacks and AFTER_A_ROLLBACK.search(one))]
 
@@ -254,6 +256,8 @@ class Servers(Administrator):
 
 _FAILED_DELETIONS = f"""SELECT subject, request_id FROM operation WHERE kind = 'delete' AND error LIKE '%{INJECTED}%'
     AND subject IN (SELECT uuid FROM instance WHERE deleted_at IS NULL)"""
+_BEFORE_RESTORES = """SELECT old.request_id FROM operation AS old JOIN operation AS new
+    ON new.subject = old.subject AND new.id > old.id WHERE old.kind = 'delete' AND new.kind = 'recover'"""
 _FAILED_UPLOADS = "SELECT id FROM image WHERE name IN ('app', 'imported') AND status <> 'active' AND deleted_at IS NULL"
 _FAILED_TO_START = """SELECT 1 FROM instance WHERE uuid = ? AND vm_state = 'error' AND task_state IS NULL
     AND uuid IN (SELECT subject FROM operation WHERE state = 'failed' AND past_return)"""
