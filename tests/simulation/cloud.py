@@ -73,10 +73,8 @@ class Cloud(Lab):
         self.agents = {}  # It has the latest ComputeHost of each machine.
         self.request_begins = Event()  # A workload sets it.
         self.conductor, self.drivers = conductor.observe(), Drivers()
-        self.causes, self.had_wrong_clock = (
-            set(),
-            False,
-        )  # The names are those of the faults since the cloud was at rest.
+        self.causes = set()  # It has the names of the faults since the cloud was at rest.
+        self.had_wrong_clock, self.users_wait = False, False
         self._watch_agents()
         self._watch_guests()
         self._watch_copies()

@@ -196,7 +196,7 @@ def fenced_host(lab):
 
 @contextmanager
 def lost_repository(lab):
-    """Unmount the destination of a plan until a retry has failed too. The plan must then recover by itself."""
+    """Unmount the destination of a plan until its retries have failed too. The plan must then recover by itself."""
 
     def run_jobs(start):
         before = cloud.sql(_LAST_BACKUP_JOB)
@@ -208,7 +208,8 @@ def lost_repository(lab):
     aside = lab.repository.rename(cloud.folder / "aside")
     run_jobs(lambda: cloud.controller.run("backup-plan", "run", plan, code=None))
     yield "the backup of the cloud failed"
-    run_jobs(lambda: cloud.skip(jobs.RETRY_S))
+    for _ in range(3):  # One of these can be the scheduled run.
+        run_jobs(lambda: cloud.skip(jobs.RETRY_S))
     aside.rename(lab.repository)
     run_jobs(lambda: cloud.skip(jobs.RETRY_S))
 

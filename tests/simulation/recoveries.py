@@ -74,7 +74,9 @@ def evacuate(cloud, rng):
     cloud.controller.run("fence", "--undo", host.name)
     elsewhere = cloud.sql("SELECT id FROM volume WHERE host IS NOT ?", host.name)
     if cloud.sql("SELECT 1 FROM kept_copy") or set(volumes) & set(elsewhere):  # A restore keeps the old copies.
+        cloud.users_wait = True
         accept(cloud)
+        cloud.users_wait = False
 
 
 def replace_host(cloud, rng):

@@ -195,11 +195,11 @@ class Servers(Administrator):
 
     def step(self):
         """Run one action. Those that were used least are the most likely."""
-        rng = self.rng
+        cloud, rng = self.cloud, self.rng
         gevent.sleep(rng.expovariate(1 / MEAN_PAUSE_S))
         weights = {one: weight / (1 + self._used[one]) ** 0.7 for one, weight in self._weights.items()}
         # The users wait while the controller is down, and when the operator asks them to.
-        while self.cloud.process(self.cloud.controller, "controller") and not self.cloud.is_rolling_back:
+        while cloud.process(cloud.controller, "controller") and not (cloud.is_rolling_back or cloud.users_wait):
             [action] = rng.choices(list(weights), list(weights.values()))
             if rows := sorted(self.sql(action.query)):
                 self._used[action] += 1
