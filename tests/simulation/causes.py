@@ -6,7 +6,7 @@ from tests.simulation.drivers import INJECTED
 
 CRASHES = {"kill", "crash", "crash_points"}
 OUTAGES = {"power_cut", "freeze", "isolation", "partition", "slow_link", "bad_network", "outages", "fenced_host"}
-DRIVERS = {"broken_driver", "failing_drivers"}
+DRIVERS = {"broken_driver", "failing_drivers", "unreadable_volume"}
 RECOVERIES = {"restore", "promote", "evacuate", "replace_host", "rotate_keys"}
 ALL = {*CRASHES, *OUTAGES, *DRIVERS, *RECOVERIES, "full_disk", "wrong_clock", "interruptions", "guest_failures"}
 LEAVE_GUESTS_ALONE = {"failing_drivers", "failing_destination", "wrong_clock"}

@@ -8,6 +8,7 @@ from itertools import product
 from nova0.controller.backups import jobs
 from nova0.objects.errors import VolumeError
 from nova0.system import crashpoints
+from tests.simulation.drivers import INJECTED
 from tests.simulation.system import loop, network
 from tests.simulation.system.kernel import KERNEL
 from tests.waiting import wait_until
@@ -184,6 +185,23 @@ def failed_pool(lab):
 
 
 @contextmanager
+def unreadable_volume(lab):
+    """Let a plan save the root disk and take a snapshot of the volume, but fail to back that up."""
+
+    def fail(*_):
+        raise VolumeError(INJECTED)
+
+    for pool in (pools := lab.cloud.pools().values()):
+        pool.copy_out = fail
+    body = {"server_id": lab.cloud.pet, "period": "weekly", "rotation": 1, "makes": "backup"}
+    plan = lab.tenant.call("POST", path := "/nova0/v1/backup-plans", {"backup_plan": body})["backup_plan"]["id"]
+    yield "Volume pet was not"
+    lab.tenant.call("DELETE", f"{path}/{plan}")
+    for pool in pools:
+        del pool.copy_out
+
+
+@contextmanager
 def fenced_host(lab):
     cloud = lab.cloud
     used = {host for (host,) in cloud.sql(_USED_HOSTS)}
@@ -218,7 +236,8 @@ def damages(lab):
     """Return the faults that can happen to a lab now. Each yields a part of the alert that it must cause."""
     is_saved = bool(lab.sql("SELECT 1 FROM cloud_backup_plan")) and lab.repository.exists()
     can_fence = lab.cloud.controller not in lab.cloud.hosts
-    return [crashed_guest, lost_image, full_pool, failed_pool, *[fenced_host] * can_fence, *[lost_repository] * is_saved]
+    always = [crashed_guest, lost_image, full_pool, failed_pool, unreadable_volume]
+    return always + [fenced_host] * can_fence + [lost_repository] * is_saved
 
 
 _USED_HOSTS = "SELECT host FROM instance WHERE deleted_at IS NULL UNION SELECT host FROM volume"

@@ -173,20 +173,12 @@ class Rules:
         yield from self._usage()
         yield from self._pools()
         yield from self._guests()
-        yield from self._failed_backups()
         for (plan, target), copies in self._copies.items():
             if self._sql(_KEEPS_FEWER_IMAGES, plan, len(copies), target):
                 yield f"plan {plan} keeps too many copies of {target}: {copies}"
         for table in ("volume", "volume_snapshot", "volume_backup"):
             query = f"SELECT id, status FROM {table} WHERE status LIKE '%ing%' AND status NOT LIKE 'error%'"
             yield from differ(f"unfinished rows of {table}", self._sql(query), [])
-
-    def _failed_backups(self):
-        """Check that a health issue reports each plan whose last run has failed to back up a volume."""
-        if failed := self._sql(_FAILED_VOLUME_BACKUPS):
-            places = {one["host"] for one in self._cloud.issues() if "failed" in one["what"]}
-            silent = [(plan, volume) for plan, volume in failed if f"backup plan {plan[:8]}" not in places]
-            yield from differ("failed backups without a health issue", silent, [])
 
     def _usage(self):
         query = "SELECT uuid FROM instance WHERE launched_at > 0 AND (deleted_at IS NULL) <> (terminated_at IS NULL)"
@@ -223,10 +215,6 @@ class Rules:
                 yield from differ(f"{machine.name}: snapshots of {id}", files - listed, [])
 
 
-_FAILED_VOLUME_BACKUPS = """SELECT p.id, part.subject FROM backup_plan AS p, json_each(p.runs) AS run
-    JOIN operation AS whole ON whole.uuid = run.value ->> 'operation'
-    JOIN operation AS part ON part.request_id = whole.request_id AND part.kind = 'backup.create'
-    WHERE part.error IS NOT NULL AND part.subject = coalesce(run.value ->> 'volume_id', part.subject)"""
 _IS_UNFENCED = "SELECT 1 FROM host WHERE host = ? AND NOT forced_down"
 _PORTS_WITH_ADDRESSES = "SELECT id FROM port WHERE device_id = ? AND id IN (SELECT port_id FROM fixed_address)"
 _IS_IN_USE = """SELECT 1 FROM volume WHERE id = ? AND status NOT LIKE '%deleting'
