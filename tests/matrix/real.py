@@ -61,6 +61,7 @@ class RealCloud(Cloud):
         self.switch, self._log_sizes = hosts.Switch(f"n0m{os.getpid()}"), {}
         stack.callback(self.switch.close)
         cache, image = fixtures.capability_cache.__wrapped__(), fixtures.tiny_image.__wrapped__()
+        self._system_image = fixtures.root_filesystems.__wrapped__()["exe"]  # The hosts cannot reach a package mirror.
         self.lab = lab = Lab(self.switch, cache, image.manifest.parent, hosts=3, drivers="libvirt,lxc")
         self.states, self.home = {name: one.state_dir for name, one in lab.hosts.items()}, lab.first.state_dir
         lab.options |= OPTIONS | {"NOVA0_SHAREABLE_DIRECTORIES": f"{self.directory}/shares"}
@@ -90,7 +91,7 @@ class RealCloud(Cloud):
         patch = [{"op": "replace", "path": "/name", "value": "vm"}]
         content_type = "application/openstack-images-v2.1-json-patch"
         self.call("PATCH", f"/image/v2/images/{tiny['id']}", patch, content_type=content_type)
-        self.must("image", "add", str(fixtures.root_filesystems.__wrapped__()["exe"]), "--name", "system")
+        self.must("image", "add", str(self._system_image), "--name", "system")
         layout = oci.build(self.directory)
         for name, program in PROGRAMS.items():
             hosts.run("umoci", "config", "--image", layout, "--config.user=root", f"--config.cmd={program}")
