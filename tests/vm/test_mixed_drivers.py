@@ -82,6 +82,15 @@ def test_a_machine_a_container_and_a_uml_guest_ping_each_other_through_their_sec
     uml_kernel.require()  # The test does not count as passed without the third guest.
 
 
+def test_a_machine_with_a_memory_limit_resumes(lab, api):
+    """Only this lab has cgroups. libvirt tried to lock as much memory as the limit in the saved state allowed."""
+    lab.launch("tiny", "sleeper", "--host", "lab1")
+    server = server_id(lab, "sleeper")
+    assert api.do(server, "suspend")["status"] == "SUSPENDED"
+    assert api.do(server, "resume")["status"] == "ACTIVE"
+    lab.do("rm", "sleeper")
+
+
 def test_a_container_stays_within_its_flavor_and_has_no_privileges(lab, addresses):
     take = "dd if=/dev/zero of=/dev/null bs={}M count=1 2>/dev/null; echo $?"
     assert lab.shell("box", take.format(60)) == "0"

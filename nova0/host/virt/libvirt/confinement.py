@@ -46,6 +46,15 @@ def bound(domain: Any) -> None:
         domain.setMemoryParameters(most, libvirt.VIR_DOMAIN_AFFECT_LIVE)
 
 
+def remove_saved_limit(domain: Any) -> None:
+    """Remove the limit of `bound` from a suspended guest's saved state, because it would apply at the start."""
+    if domain.hasManagedSaveImage():
+        saved = ET.fromstring(domain.managedSaveGetXMLDesc(libvirt.VIR_DOMAIN_SAVE_IMAGE_XML_SECURE))  # noqa: S314
+        if (limits := saved.find("memtune")) is not None:
+            saved.remove(limits)
+            domain.managedSaveDefineXML(ET.tostring(saved, encoding="unicode"))
+
+
 def hand_over(xml: str, folder: Path, owner: Owner) -> None:
     """Give a stopped guest's folder and the files that libvirt names to QEMU's user. Never what a disk's header
     names: that user may have written it. Raises OSError."""

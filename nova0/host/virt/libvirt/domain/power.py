@@ -16,6 +16,7 @@ def start(domain: Any) -> None:
     state = domain.state()[0]
     if state in STOPPED:
         clone_memory.detach_saved_guest(domain)
+        confinement.remove_saved_limit(domain)
         domain.create()
         confinement.bound(domain)
     elif state == libvirt.VIR_DOMAIN_PMSUSPENDED:
