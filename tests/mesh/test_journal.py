@@ -85,8 +85,9 @@ def test_a_full_disk_starts_nothing_and_loses_nothing(open_journal, monkeypatch)
     journal.finish(journal.begin("ctl", "a", b"1", "m")[0], True, b"\x01")
     real = os.write
     monkeypatch.setattr(journals.os, "write", lambda fd, body: real(fd, body[:3]))
-    with pytest.raises(Busy, match=r"m was not started.*no space left"):
+    with pytest.raises(Busy, match=r"m was not started.*no space left") as refusal:
         journal.begin("ctl", "b", b"1", "m")
+    assert refusal.value.data["is_disk_full"]
     monkeypatch.setattr(journals.os, "write", real)
     assert journal.begin("ctl", "b", b"1", "m")[1]
     again = open_journal()

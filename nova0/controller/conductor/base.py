@@ -381,6 +381,9 @@ class Operation(BaseKind, ABC, Generic[StateT]):
                     gevent.sleep(pause := policy.next_pause(pause))
             except (CallTimeout, Unreachable, Busy) as error:
                 if self.context.liveness.is_down(host) or policy.is_exhausted(elapsed_s=time.monotonic() - began):
+                    if error.data.get("is_disk_full"):
+                        message = f"the disk of {host} is full: free space there, and try again"
+                        raise HostSilent(message, is_disk_full=True) from error
                     raise HostSilent(
                         f"{host} is unreachable ({method}: {error.message}): see `nova0 agents` and the log of that "
                         "host"

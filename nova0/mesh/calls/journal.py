@@ -114,7 +114,8 @@ class Journal:
             del self._records[record.key]
             self._later.append(Dropped([request_id], caller))
             why = Busy(
-                f"{self._node}: {method} was not started: the journal is not writable: {error}: free space there"
+                f"{self._node}: {method} was not started: the journal is not writable: {error}: free space there",
+                is_disk_full=isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT),
             )
             record.done.set((False, _encode(wire_form(why))))
             if isinstance(error, OSError):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import gevent
 import pytest
 from gevent.lock import RLock
@@ -10,6 +12,7 @@ from msgspec import structs
 from nova0.controller.compute.operations.delete import Delete
 from nova0.controller.db.compute_tables import ClaimRow, HostRow, InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
+from nova0.mesh.errors import Busy
 from nova0.objects.errors import DriverError
 from nova0.objects.host import GuestInfo, UnassignedGuest
 from nova0.objects.states import GUEST_POWERED_OFF, PowerState, VmState
@@ -253,3 +256,18 @@ def test_a_boot_that_a_delete_superseded_changes_nothing_more(cloud):
     gone(cloud, uuid)
     wait_until(lambda: not unfinished(cloud))
     assert generations == [2] and cloud.row(uuid).generation == 2
+
+
+def test_a_host_whose_disk_is_full_is_not_called_unreachable(cloud, monkeypatch):
+    def refuse(*_):
+        raise Busy("the journal is not writable", is_disk_full=True)
+
+    def errors():
+        return cloud.store.read(lambda: [row.error for row in OperationRow.select() if row.error])
+
+    cloud.host("lab1")
+    cloud.settled(uuid := cloud.boot())
+    monkeypatch.setattr("nova0.controller.conductor.base.RetryPolicy.is_exhausted", lambda *_, **__: True)
+    monkeypatch.setattr("nova0.controller.conductor.operation.Operation.host", lambda *_: SimpleNamespace(stop=refuse))
+    cloud.ask("stop", uuid)
+    assert "the disk of lab1 is full" in wait_until(errors)[0]

@@ -210,7 +210,8 @@ def for_its_user(error: Exception, request_id: str) -> str:
     if isinstance(error, Failed | NoValidHost | wrapping.Locked):
         return error.message
     if isinstance(error, HostSilent):
-        what = "The volume's host is unreachable."
+        is_full = error.data.get("is_disk_full")
+        what = "The disk of the volume's host is full." if is_full else "The volume's host is unreachable."
     elif atomic_file.is_full(error):
         what = "The controller's disk is full."
     elif isinstance(error, NoSpace):
