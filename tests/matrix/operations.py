@@ -48,7 +48,7 @@ class Row:
     """`before` runs on a healthy server, then the state begins, then `step` runs, and `after` follows the state's end.
 
     `first` gives the server the status that `step` needs. It runs before a state that is a circumstance, such as a full
-    host, and after one that is itself a status.
+    host, and after one that is itself a status or needs a running guest.
     """
 
     step: Step

@@ -62,11 +62,12 @@ class Trial:
         cloud, row, state, alerts = self.cloud, self.row, self.state, len(self.cloud.alerts)
         try:
             with suppress(Unsupported):
-                for step in (*row.before, *(() if state.is_status else row.first)):
+                is_early = state.is_status or state.needs_running_guest
+                for step in (*row.before, *(() if is_early else row.first)):
                     self.do(step)
                 self.is_in_state = True
                 state.begin()
-                for step in (*(row.first if state.is_status else ()), row.step):
+                for step in (*(row.first if is_early else ()), row.step):
                     self.do(step)
                 self.end_faults()
                 for step in row.after:
@@ -100,6 +101,8 @@ class Trial:
             if not refusal:
                 break
             assert not INTERNAL.search(refusal), f"it has failed with an internal message: {refusal}"
+            is_cut_off = self.lost_host or self.state.is_named_in("lab3 is unreachable")
+            assert is_cut_off or "is unreachable" not in refusal, f"all hosts are reachable: {refusal}"
             changed = {key: (before[key], after.get(key)) for key in before if before[key] != after.get(key)}
             changed.pop(step.may_keep, None)
             if has_waited:  # The end of the state may have changed the status.
@@ -163,6 +166,9 @@ class Trial:
         if (flag := re.search(r"\b(?:[Uu]se|[Aa]dd|with) (--[a-z-]+)", refusal)) and flag[1] not in step.words:
             return replace(step, words=(*step.words, flag[1]))
         if cloud.follow_reset(refusal):
+            return step
+        if "guest agent is not connected" in refusal:  # Reading waits until the guest has booted.
+            cloud.read(cloud.id, ())
             return step
         status = facts["status"]
         is_disk_pause = self.state.may_delay and status == "PAUSED" and re.search("paused|PAUSED", refusal)

@@ -178,7 +178,7 @@ class RealCloud(Cloud):
 
     def fill_host(self):
         """Fill the disk just before the guest writes, and wait until that write has had its effect."""
-        if is_running := self.server()["status"] == "ACTIVE":
+        if is_running := self.server()["status"] == "ACTIVE" and bool(self.hosts_running(self.id)):
             script = "sleep 1; dd if=/dev/urandom of=/var/filler bs=4096 count=1000 conv=fsync"
             self.shell(self.id, f"setsid sh -c '{script}' </dev/null >/dev/null 2>&1 & sleep 0.1")
         small_disk.fill(self.states[HOME])

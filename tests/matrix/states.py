@@ -14,6 +14,7 @@ class State:
     is_fault = False  # A health issue and an alert must report the state.
     may_be_reported = False  # They may report it, although it is no fault of the cloud.
     may_delay = False  # An operation may wait for the end of the state instead of being refused.
+    needs_running_guest = False  # The state can begin only while the guest runs.
     needs_equipment = False
 
     def __init__(self, cloud):
@@ -72,6 +73,7 @@ class Locked(State):
 
 class FullGuest(State):
     named, may_be_reported = "no space left|file system .* is nearly full", True
+    needs_running_guest = True
 
     def begin(self):
         self.cloud.fill_guest()
