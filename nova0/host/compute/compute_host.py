@@ -200,7 +200,7 @@ class ComputeHost:
             need_fencing=self.self_fence.need_fencing,
         )
         self.driver.on_capacity = lambda: self.tell(self.resources.report)
-        self.upkeep = Upkeep(self.guests, lambda: self.tell(self.resources.report), self.bus.tasks, self._feature_state)
+        self.upkeep = Upkeep(self.guests, lambda: self.tell(self.resources.report), self.bus.tasks, self._watched_state)
         self.networks.open()
         for feature in self.features:
             feature.open()
@@ -314,6 +314,10 @@ class ComputeHost:
 
     def _feature_state(self) -> dict[str, Any]:
         return {name: value for one in self.features for name, value in one.host_state().items()}
+
+    def _watched_state(self) -> object:
+        """Return the features' state and each pool's free GiB, which the controller learns only from reports."""
+        return self._feature_state(), [pool.free_gb for pool in self.volumes.pools()]
 
     def _network_driver(self) -> NetworkDriver:
         s = self.settings

@@ -29,12 +29,12 @@ LOOK_S = 3.0  # between looks, which ask the kernel for changes and whether file
 
 
 class Upkeep:
-    """`report` sends the controller this host's state, troubles included."""
+    """`report` sends the controller this host's state, troubles included. A change of `watched_state` causes that."""
 
     def __init__(
-        self, guests: Guests, report: Callable[[], None], tasks: Tasks, feature_state: Callable[[], object]
+        self, guests: Guests, report: Callable[[], None], tasks: Tasks, watched_state: Callable[[], object]
     ) -> None:
-        self._feature_state = feature_state
+        self._watched_state = watched_state
         self._guests, self._report, self._tasks = guests, report, tasks
         self._broken: dict[str, list[str]] = {}  # uuid -> what its guest lacks
         self._addresses = Addresses(guests)
@@ -188,7 +188,7 @@ class Upkeep:
 
     def _urgent(self) -> object:
         """Return the parts of the host's state whose changes are reported immediately."""
-        return self.troubles(), self._feature_state(), self._guests.failures.summary()
+        return self.troubles(), self._watched_state(), self._guests.failures.summary()
 
     def _keep(self) -> None:
         reported, failed = self._urgent(), ""
