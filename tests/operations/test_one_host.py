@@ -272,9 +272,28 @@ def test_a_port_that_stays_because_its_hosts_disk_is_full_is_attached_when_there
             world.machines[host].guests.record(server, world.record(server).generation + 1)
         world.full.add(host)
     world.wait_idle()
-    assert world.outcome(asking.get())[0] == "failed"
+    assert world.outcome(asking.get())[0] == ("done" if name == "attach" else "failed")
     world.heal()
     checker.settle(world)
+
+
+def test_a_restore_whose_server_cannot_start_says_that_it_has_restored_it(world, option):
+    option("reclaim_instance_interval", 3600)
+    server = world.boot()
+    CASES["soft-delete"].ask(world, server)
+    assert world.rested(server)["status"] == "SOFT_DELETED"
+    option("fail", {"start": "*"}, "fake")
+    asked = world.act(server, "restore")
+    assert world.rested(server)["status"] == "ERROR"
+    assert "restore completed, but the server failed to start (retry with a hard" in world.outcome(asked)[1]
+
+
+def test_a_host_reports_that_its_pool_has_free_space_again(world, monkeypatch):
+    def has_reported():
+        return json.loads(world.sql("SELECT state FROM host WHERE host = 'lab1'")[0][0])["pools"][0]["free_gb"] == 777
+
+    monkeypatch.setattr(type(next(iter(world.machines["lab1"].volumes.drivers.values()))), "_free_gb", lambda _: 777)
+    wait_until(has_reported, timeout_s=15)
 
 
 def test_an_owed_attach_outlasts_an_operation_during_which_its_host_comes_back(world, monkeypatch):

@@ -7,6 +7,7 @@ hypervisor and no network may enter.
 from __future__ import annotations
 
 import contextlib
+import errno
 import logging
 import re
 from collections import OrderedDict
@@ -216,7 +217,8 @@ class Records:
         except OSError as error:
             raise DriverError(
                 f"{self.host}: cannot record instance {uuid} in {self.directory} ({error}): nothing was done: free "
-                "space on this host, or repair its file system, then try again"
+                "space on this host, or repair its file system, then try again",
+                is_disk_full=error.errno in (errno.ENOSPC, errno.EDQUOT),
             ) from error
 
 

@@ -1,5 +1,5 @@
 """Attach an interface: the port is the server's from the request on, and is given up only if its host says that the
-guest does not have it. A host that is silent, or can't take it back, owes the attach."""
+guest does not have it. A host that is silent or full, or can't take it back, owes the attach."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from nova0.controller.network import facade as networks
 from nova0.controller.network import quotas, resources, sharing
 from nova0.controller.scheduler import network_needs as needs
 from nova0.mesh.errors import MeshError
-from nova0.objects.errors import InstanceNotFound, NotSupported
+from nova0.objects.errors import DriverError, InstanceNotFound, NotSupported
 from nova0.objects.network.topology import Port
 
 log = logging.getLogger(__name__)
@@ -75,7 +75,10 @@ class AttachInterface(StagedOperation[InterfaceState]):
         row, host = self.placed()
         try:
             self.compute(host).attach_interface(self.uuid, row.generation, self.state.port_id)
-        except HostSilent:
+        except (HostSilent, DriverError) as error:
+            # A full host could not record a rollback either, so the port would stay although the request had failed.
+            if isinstance(error, DriverError) and not error.data.get("is_disk_full"):
+                raise
             return Done(commit=lambda: self.give_back(row), no_return=True)
         return Done(no_return=True)
 

@@ -166,13 +166,13 @@ class Replacement(StagedOperation[ReplacementStateT]):
         def commit() -> None:
             row = InstanceRow.known("uuid", self.uuid)
             self.rest(server_actions.held_state(row) or VmState.ERROR)
-            message = (
-                f"{self.kind} completed, but the server failed to start (retry with a hard reboot): {message_of(error)}"
-            )
-            record_fault(self.uuid, message, row.host)
+            record_fault(self.uuid, self.failure_to_start(error), row.host)
             self.did_not_start()
 
         return commit
+
+    def failure_to_start(self, error: Exception) -> str:
+        return f"{self.kind} completed, but the server failed to start (retry with a hard reboot): {message_of(error)}"
 
     def did_not_start(self) -> None:
         """In the last transaction."""

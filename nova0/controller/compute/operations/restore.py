@@ -28,3 +28,7 @@ class Restore(Replacement[ReplacementState]):
             if instances.unconfirmed_migration(row.uuid)
             else {"runs": not (row.shelved_image_id or row.spec.shelved)}
         )
+
+    def failure(self, error: Exception) -> str:
+        """The server stays restored, because a deleted one could be reclaimed before its host is repaired."""
+        return self.failure_to_start(error) if self.row.past_return else super().failure(error)
