@@ -347,6 +347,9 @@ class Cloud(ABC):
 
         wait_until(lambda: status() in statuses, lambda: f"{statuses} instead of {status()}", self.timeout_s, 0.2)
 
+    def wait_for_boot(self):  # noqa: B027 - A simulated guest needs no time for that.
+        """Wait until the guest of `web` has booted, if it is a running virtual machine."""
+
     def start_backup(self, repository):
         """Return the process of a backup, once a host has begun to copy a disk for it."""
         backup = self.start_command("backup", "--all", repository, "--no-images")

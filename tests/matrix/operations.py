@@ -25,6 +25,8 @@ class Step:
     copies: tuple[str, ...] = ()  # The server `twin` gets the data of these places.
     removes: str = ""  # The server loses this part of its equipment.
     last_event: str = ""  # The action of a request ends with this event, and has no task state.
+    needs_boot: bool = False  # The step waits until a running virtual machine has booted. README.md gives the reasons.
+    may_fail_to_start: bool = False  # The step may have its effect, and report that the server has not started.
     may_keep: str = ""  # This key of `Cloud.facts` may differ after a refusal. README.md gives the reasons.
 
     def __str__(self):
@@ -126,7 +128,8 @@ ROWS = {
     "lock": Row(_LOCK, after=(_UNLOCK,)),
     "reset-state": Row(action("os-resetState", {"state": "error"}, as_admin=True, status="ERROR")),
     "password": Row(
-        action("changePassword", {"adminPass": "open sesame"}, needs=Feature.SET_PASSWORD), "change_password"
+        action("changePassword", {"adminPass": "open sesame"}, needs=Feature.SET_PASSWORD, needs_boot=True),
+        "change_password",
     ),
     "crash-dump": Row(action("trigger_crash_dump", needs=Feature.CRASH_DUMP), "trigger_crash_dump"),
     "rename": Row(run("rename web other", changes="name"), after=(run("rename other web"),)),
@@ -169,7 +172,7 @@ ROWS = {
         after=(run("volume detach spare web"),),
     ),
     "rm": Row(_REMOVE, "soft_delete"),
-    "undelete": Row(action("restore", changes="status"), "restore", first=(_REMOVE,)),
+    "undelete": Row(action("restore", changes="status", may_fail_to_start=True), "restore", first=(_REMOVE,)),
     "revert-resize": Row(run("resize --revert web", changes="flavor"), "revert_resize", first=(RESIZE,)),
     "confirm-resize": Row(run("resize --confirm web", changes="status"), "confirm_resize", first=(RESIZE,)),
     "resize": Row(RESIZE, "resize"),
@@ -178,9 +181,9 @@ ROWS = {
         run("update web repaired --watch 1", needs=Feature.OCI_IMAGES, changes="image", erases=(ROOT,)),
         "update-application",
     ),
-    "migrate": Row(run("migrate web", needs=Feature.LIVE_MIGRATION, changes="host"), "live_migrate"),
+    "migrate": Row(run("migrate web", needs=Feature.LIVE_MIGRATION, changes="host", needs_boot=True), "live_migrate"),
     "cold-migrate": Row(run("migrate web --cold --with-volumes", changes="host"), "migrate migrate-server"),
-    "drain": Row(run("drain {host}", changes="host"), "drain"),
+    "drain": Row(run("drain {host}", changes="host", needs_boot=True), "drain"),
     "evacuate": Row(
         run("evacuate-host {host} --yes", changes="host", erases=(ROOT,), removes=SNAPSHOT),
         "evacuate",

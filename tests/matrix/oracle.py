@@ -91,6 +91,8 @@ class Trial:
             return special()
         refusals, attempt = [], step
         while True:
+            if step.needs_boot and not (self.is_in_state and self.state.may_delay):
+                self.cloud.wait_for_boot()
             before = self.patiently(self.cloud.facts)
             was_in_state = self.is_in_state
             refusal, after = self.patiently(
@@ -103,6 +105,10 @@ class Trial:
             assert not INTERNAL.search(refusal), f"it has failed with an internal message: {refusal}"
             is_cut_off = self.lost_host or self.state.is_named_in("lab3 is unreachable")
             assert is_cut_off or "is unreachable" not in refusal, f"all hosts are reachable: {refusal}"
+            if step.may_fail_to_start and "failed to start (retry with a hard reboot)" in refusal:
+                assert self.state.is_named_in(refusal), f"the server has not started: {refusal}"
+                self.end_state()
+                return self.cloud.act("reboot", {"type": "HARD"})
             changed = {key: (before[key], after.get(key)) for key in before if before[key] != after.get(key)}
             changed.pop(step.may_keep, None)
             if has_waited:  # The end of the state may have changed the status.
@@ -166,9 +172,6 @@ class Trial:
         if (flag := re.search(r"\b(?:[Uu]se|[Aa]dd|with) (--[a-z-]+)", refusal)) and flag[1] not in step.words:
             return replace(step, words=(*step.words, flag[1]))
         if cloud.follow_reset(refusal):
-            return step
-        if "guest agent is not connected" in refusal:  # Reading waits until the guest has booted.
-            cloud.read(cloud.id, ())
             return step
         status = facts["status"]
         is_disk_pause = self.state.may_delay and status == "PAUSED" and re.search("paused|PAUSED", refusal)

@@ -154,6 +154,10 @@ class RealCloud(Cloud):
         script = "dd if=/dev/urandom of=$file bs=4096 count=64 conv=fsync;"
         return self._checksums(server, places, script, "mke2fs -q")
 
+    def wait_for_boot(self):
+        if self.kind.driver == "libvirt" and self.server()["status"] == "ACTIVE":
+            self.shell(self.id, "true")
+
     def kill_guest(self):
         if self.kind.driver == "libvirt":
             pids = list(self._processes(self.id))

@@ -88,9 +88,14 @@ class FullHost(State):
         self.cloud.fill_host()
 
     def end(self):
+        def has_capacity():
+            pools = cloud.get("/volume/v3/scheduler-stats/get_pools?detail=true")
+            return all(one["capabilities"]["free_capacity_gb"] for one in pools)
+
         cloud = self.cloud
         cloud.free_host()
         wait_until(lambda: not cloud.is_paused_for_disk(), "the guest resumes by itself", cloud.timeout_s, 1)
+        wait_until(has_capacity, "each pool has capacity again", cloud.timeout_s, 0.5)
 
 
 class VolumeHostDown(State):
