@@ -8,6 +8,7 @@ import shutil
 import signal
 from pathlib import Path
 
+import gevent
 import pytest
 
 from nova0.host.virt.driver import GuestDisks
@@ -16,7 +17,7 @@ from nova0.host.virt.lxc import config, counters, disk_copies, write_trace
 from nova0.host.virt.supervised import machine
 from nova0.objects.backup import Bitmaps
 from nova0.objects.errors import CaptureInterrupted, DriverError, NoSpace
-from nova0.objects.states import PowerState
+from nova0.objects.states import ConsoleKind, PowerState
 from nova0.system import mounts
 from tests.unit.virt.driver_contract import an_instance
 from tests.vm import database_writer
@@ -225,6 +226,16 @@ def test_a_new_agent_ends_the_pause_of_a_copy_but_not_that_of_a_user(container):
     container.capture()
     assert restart_agent() == PowerState.PAUSED
     container.driver.unpause(container.uuid)
+
+
+def test_a_session_waits_for_the_end_of_a_pause_for_a_copy(container):
+    with container.prepared():
+        container.driver.pause(container.uuid)
+        resuming = gevent.spawn_later(0.2, container.driver.unpause, container.uuid)
+        try:
+            container.driver.consoles().open(container.uuid, ConsoleKind.EXEC).close()
+        finally:
+            resuming.get()
 
 
 @pytest.mark.skipif(not (config.CGROUPS / "freezer").exists(), reason="needs cgroup v1")

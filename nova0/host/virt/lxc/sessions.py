@@ -9,6 +9,7 @@ import signal
 import stat
 import struct
 import termios
+import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from functools import partial
@@ -36,6 +37,7 @@ from nova0.system.threads import Aside
 START_TIMEOUT_S = 30.0
 DRAIN_TIMEOUT_S = 1.0  # A background process may keep the output open after the program has exited.
 BOOT_WAIT_S = 90  # Until a system container is this old, a session waits for its user and its SSH server.
+COPY_PAUSE_WAIT_S = 5.0  # A backup or a snapshot usually pauses a container for less than a second.
 TERMINAL_POLLS = 500
 _PTY_MAJOR = 136
 _LOGIN_SCRIPT = Path(__file__).with_name("login.sh").read_text()
@@ -54,6 +56,11 @@ class ContainerConsoles(GuestConsoles):
         guest, host = self._driver.guest(uuid), self._driver.host
         if kind is ConsoleKind.VNC or (kind is ConsoleKind.SERIAL and not Setup.of(guest).is_application):
             return self._serial.open(uuid, kind)
+        deadline = time.monotonic() + COPY_PAUSE_WAIT_S
+        while guest.is_being_copied and guest.is_paused:
+            if time.monotonic() > deadline:
+                raise NotRunning(f"{host}: server {uuid} is paused for a backup or a snapshot: try again afterwards")
+            gevent.sleep(0.05)
         if reason := self._driver.disk_faults.reason(uuid):
             raise NotRunning(f"{host}: server {uuid} is {reason}")
         if not guest.monitor or guest.is_paused:
