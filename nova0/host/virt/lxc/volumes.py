@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fcntl
+import json
 import os
 import shutil
 import signal
@@ -10,7 +11,6 @@ import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from functools import partial
-from pathlib import Path
 
 import gevent
 import msgspec
@@ -26,6 +26,7 @@ from nova0.host.virt.volumes import GuestVolumes, Mirrors, VolumeSource
 from nova0.host.volumes import storage_daemon
 from nova0.objects.errors import DriverError, NotSupported
 from nova0.objects.volume import AttachedVolume
+from nova0.system import daemons
 from nova0.system.packages import install_hint
 
 declare(
@@ -129,12 +130,13 @@ class ContainerVolumes(GuestVolumes):
             (guest.directory / volume_mount.lock_name(attachment_id)).unlink(missing_ok=True)
 
     def abandon(self, uuid: str) -> None:
-        """Kill the storage daemons, in which an unmount would wait for `volume_reconnect_delay_s`."""
-        guest = self._driver.guest(uuid)
-        for id in Setup.of(guest).volumes:
-            with suppress(OSError, DriverError):  # The volume is being mounted or unmounted.
-                if pid := _mounted_by(guest, id):
-                    os.kill(int(Path(f"/proc/{pid}/root{volume_mount.DISK}.pid").read_text()), signal.SIGKILL)
+        """Kill the storage daemons, in which a mount or an unmount would wait for `volume_reconnect_delay_s`."""
+        sockets = [json.dumps(one.socket) for one in Setup.of(self._driver.guest(uuid)).volumes.values()]
+        for process in daemons.processes() if sockets else ():  # A lock names no process until its mount has ended.
+            with suppress(OSError):
+                words = process.arguments if process.uid == os.geteuid() else []
+                if f"{volume_mount.DISK}.pid" in words and any(one in word for one in sockets for word in words):
+                    os.kill(process.pid, signal.SIGKILL)
 
     def mirrors(self) -> Mirrors:
         raise NotSupported(f"{self._driver.host}: the volume of a running container cannot be moved: stop it first")
