@@ -78,6 +78,10 @@ class FullGuest(State):
     def begin(self):
         self.cloud.fill_guest()
 
+    def end(self):
+        if (server := self.cloud.server()) and server["status"] == "ACTIVE":
+            self.cloud.read(server["id"], ())
+
 
 class FullHost(State):
     """The file system of the host's state directory is full, and the guest tries to write."""
