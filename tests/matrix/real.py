@@ -15,7 +15,7 @@ import gevent
 
 from tests import alert_receivers, oci, small_disk
 from tests.matrix import runner
-from tests.matrix.cloud import HOME, OPTIONS, Cloud
+from tests.matrix.cloud import HOME, HOST, OPTIONS, Cloud
 from tests.matrix.operations import ROOT, SHARE, VOLUME
 from tests.upgrade import releases
 from tests.vm import conftest as fixtures
@@ -164,7 +164,7 @@ class RealCloud(Cloud):
         else:
             files = Path("/sys/fs/cgroup").glob(f"**/lxc.payload.{self.id}*/cgroup.procs")
             pids = {int(pid) for file in files for pid in file.read_text().split()}
-        assert pids, "the guest has no process"
+        assert pids or self.kind.is_application, "the guest has no process"  # A program may be between two starts.
         for pid in pids:
             with suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
@@ -182,7 +182,8 @@ class RealCloud(Cloud):
 
     def fill_host(self):
         """Fill the disk just before the guest writes, and wait until that write has had its effect."""
-        if is_running := self.server()["status"] == "ACTIVE" and bool(self.hosts_running(self.id)):
+        [service] = self.get(f"/v2.1/os-services?host={self.server()[HOST]}&binary=nova-compute")
+        if is_running := self.server()["status"] == "ACTIVE" and service["state"] == "up":
             script = "sleep 1; dd if=/dev/urandom of=/var/filler bs=4096 count=1000 conv=fsync"
             self.shell(self.id, f"setsid sh -c '{script}' </dev/null >/dev/null 2>&1 & sleep 0.1")
         small_disk.fill(self.states[HOME])
