@@ -62,11 +62,12 @@ class Trial:
         cloud, row, state, alerts = self.cloud, self.row, self.state, len(self.cloud.alerts)
         try:
             with suppress(Unsupported):
-                for step in (*row.before, *(() if state.is_status else row.first)):
+                is_early = state.is_status or state.needs_running_guest
+                for step in (*row.before, *(() if is_early else row.first)):
                     self.do(step)
                 self.is_in_state = True
                 state.begin()
-                for step in (*(row.first if state.is_status else ()), row.step):
+                for step in (*(row.first if is_early else ()), row.step):
                     self.do(step)
                 self.end_faults()
                 for step in row.after:
@@ -90,6 +91,8 @@ class Trial:
             return special()
         refusals, attempt = [], step
         while True:
+            if step.needs_boot and not (self.is_in_state and self.state.may_delay):
+                self.cloud.wait_for_boot()
             before = self.patiently(self.cloud.facts)
             was_in_state = self.is_in_state
             refusal, after = self.patiently(
@@ -100,6 +103,12 @@ class Trial:
             if not refusal:
                 break
             assert not INTERNAL.search(refusal), f"it has failed with an internal message: {refusal}"
+            is_cut_off = self.lost_host or self.state.is_named_in("lab3 is unreachable")
+            assert is_cut_off or "is unreachable" not in refusal, f"all hosts are reachable: {refusal}"
+            if step.may_fail_to_start and "failed to start (retry with a hard reboot)" in refusal:
+                assert self.state.is_named_in(refusal), f"the server has not started: {refusal}"
+                self.end_state()
+                return self.cloud.act("reboot", {"type": "HARD"})
             changed = {key: (before[key], after.get(key)) for key in before if before[key] != after.get(key)}
             changed.pop(step.may_keep, None)
             if has_waited:  # The end of the state may have changed the status.

@@ -15,7 +15,7 @@ import gevent
 
 from tests import alert_receivers, oci, small_disk
 from tests.matrix import runner
-from tests.matrix.cloud import HOME, OPTIONS, Cloud
+from tests.matrix.cloud import HOME, HOST, OPTIONS, Cloud
 from tests.matrix.operations import ROOT, SHARE, VOLUME
 from tests.upgrade import releases
 from tests.vm import conftest as fixtures
@@ -61,6 +61,7 @@ class RealCloud(Cloud):
         self.switch, self._log_sizes = hosts.Switch(f"n0m{os.getpid()}"), {}
         stack.callback(self.switch.close)
         cache, image = fixtures.capability_cache.__wrapped__(), fixtures.tiny_image.__wrapped__()
+        self._system_image = fixtures.root_filesystems.__wrapped__()["exe"]  # The hosts cannot reach a package mirror.
         self.lab = lab = Lab(self.switch, cache, image.manifest.parent, hosts=3, drivers="libvirt,lxc")
         self.states, self.home = {name: one.state_dir for name, one in lab.hosts.items()}, lab.first.state_dir
         lab.options |= OPTIONS | {"NOVA0_SHAREABLE_DIRECTORIES": f"{self.directory}/shares"}
@@ -90,7 +91,7 @@ class RealCloud(Cloud):
         patch = [{"op": "replace", "path": "/name", "value": "vm"}]
         content_type = "application/openstack-images-v2.1-json-patch"
         self.call("PATCH", f"/image/v2/images/{tiny['id']}", patch, content_type=content_type)
-        self.must("image", "add", str(fixtures.root_filesystems.__wrapped__()["exe"]), "--name", "system")
+        self.must("image", "add", str(self._system_image), "--name", "system")
         layout = oci.build(self.directory)
         for name, program in PROGRAMS.items():
             hosts.run("umoci", "config", "--image", layout, "--config.user=root", f"--config.cmd={program}")
@@ -153,13 +154,17 @@ class RealCloud(Cloud):
         script = "dd if=/dev/urandom of=$file bs=4096 count=64 conv=fsync;"
         return self._checksums(server, places, script, "mke2fs -q")
 
+    def wait_for_boot(self):
+        if self.kind.driver == "libvirt" and self.server()["status"] == "ACTIVE":
+            self.shell(self.id, "true")
+
     def kill_guest(self):
         if self.kind.driver == "libvirt":
             pids = list(self._processes(self.id))
         else:
             files = Path("/sys/fs/cgroup").glob(f"**/lxc.payload.{self.id}*/cgroup.procs")
             pids = {int(pid) for file in files for pid in file.read_text().split()}
-        assert pids, "the guest has no process"
+        assert pids or self.kind.is_application, "the guest has no process"  # A program may be between two starts.
         for pid in pids:
             with suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
@@ -177,7 +182,8 @@ class RealCloud(Cloud):
 
     def fill_host(self):
         """Fill the disk just before the guest writes, and wait until that write has had its effect."""
-        if is_running := self.server()["status"] == "ACTIVE":
+        [service] = self.get(f"/v2.1/os-services?host={self.server()[HOST]}&binary=nova-compute")
+        if is_running := self.server()["status"] == "ACTIVE" and service["state"] == "up":
             script = "sleep 1; dd if=/dev/urandom of=/var/filler bs=4096 count=1000 conv=fsync"
             self.shell(self.id, f"setsid sh -c '{script}' </dev/null >/dev/null 2>&1 & sleep 0.1")
         small_disk.fill(self.states[HOME])

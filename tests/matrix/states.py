@@ -14,6 +14,7 @@ class State:
     is_fault = False  # A health issue and an alert must report the state.
     may_be_reported = False  # They may report it, although it is no fault of the cloud.
     may_delay = False  # An operation may wait for the end of the state instead of being refused.
+    needs_running_guest = False  # The state can begin only while the guest runs.
     needs_equipment = False
 
     def __init__(self, cloud):
@@ -72,9 +73,14 @@ class Locked(State):
 
 class FullGuest(State):
     named, may_be_reported = "no space left|file system .* is nearly full", True
+    needs_running_guest = True
 
     def begin(self):
         self.cloud.fill_guest()
+
+    def end(self):
+        if (server := self.cloud.server()) and server["status"] == "ACTIVE":
+            self.cloud.read(server["id"], ())
 
 
 class FullHost(State):
@@ -86,9 +92,14 @@ class FullHost(State):
         self.cloud.fill_host()
 
     def end(self):
+        def has_capacity():
+            pools = cloud.get("/volume/v3/scheduler-stats/get_pools?detail=true")
+            return all(one["capabilities"]["free_capacity_gb"] for one in pools)
+
         cloud = self.cloud
         cloud.free_host()
         wait_until(lambda: not cloud.is_paused_for_disk(), "the guest resumes by itself", cloud.timeout_s, 1)
+        wait_until(has_capacity, "each pool has capacity again", cloud.timeout_s, 0.5)
 
 
 class VolumeHostDown(State):
