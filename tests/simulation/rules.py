@@ -128,6 +128,8 @@ class Rules:
         id, cloud = operation.row.subject, self._cloud
         if operation.row.subject_kind != "server" or cloud.rollbacks or cloud.is_rolling_back:
             return
+        if self._sql(_IS_NOWHERE_WITH_A_CLAIM, id):
+            KERNEL.fail(f"{id} is on no host, but still has an allocation")
         for machine in cloud.hosts:
             guest = cloud.guests(machine).get(id)
             may_run = guest and guest["power"] in ON and guest["migration"] != "held"
@@ -215,6 +217,8 @@ class Rules:
                 yield from differ(f"{machine.name}: snapshots of {id}", files - listed, [])
 
 
+_IS_NOWHERE_WITH_A_CLAIM = """SELECT 1 FROM instance JOIN claim ON instance_uuid = uuid
+    WHERE uuid = ? AND instance.host IS NULL AND task_state IS NULL"""
 _IS_UNFENCED = "SELECT 1 FROM host WHERE host = ? AND NOT forced_down"
 _PORTS_WITH_ADDRESSES = "SELECT id FROM port WHERE device_id = ? AND id IN (SELECT port_id FROM fixed_address)"
 _IS_IN_USE = """SELECT 1 FROM volume WHERE id = ? AND status NOT LIKE '%deleting'

@@ -85,6 +85,7 @@ def failing_drivers(run):
 
     armed, conductor = {}, run.cloud.conductor
     with _calling(conductor.before_step, before_step), _calling(conductor.after_step, after_step):
+        run.workload.boot_on(run.rng.choice(run.cloud.hosts).name)  # It cannot try another host after a failure.
         yield
     drivers.fails_once.clear()
 
