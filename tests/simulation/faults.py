@@ -5,6 +5,9 @@ import time
 from contextlib import contextmanager
 from itertools import product
 
+import gevent
+
+from nova0.alerting import tracker
 from nova0.controller.backups import jobs
 from nova0.objects.errors import VolumeError
 from nova0.system import crashpoints
@@ -168,10 +171,18 @@ def lost_image(lab):
 
 @contextmanager
 def full_pool(lab):
+    """Fill a pool several times, so that its alert flaps."""
     pool = lab.rng.choice(list(lab.cloud.pools().values()))
+    for _ in range(tracker.FLAPPING_AFTER):
+        pool._free_gb = lambda: 1
+        gevent.sleep(20)
+        del pool._free_gb
+        gevent.sleep(20)
     pool._free_gb = lambda: 1
     yield "is nearly full"
     del pool._free_gb
+    gevent.sleep(20)
+    lab.cloud.skip(tracker.QUIET_S)
 
 
 @contextmanager
