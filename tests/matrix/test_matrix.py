@@ -52,7 +52,7 @@ def test_the_bugs_that_the_matrix_has_found_stay_fixed(tmp_path):
 @oci.needs_tools
 def test_a_few_cells_pass_with_real_containers(tmp_path):
     """The old host of an evacuated container waited 15 minutes for the volume before it removed the container."""
-    assert "2 cells: " in matrix(tmp_path, "--real", "oci/equipped/crashing/backup", "oci/equipped/running/evacuate")
+    assert "2 cells: " in matrix(tmp_path, "--real", "oci/equipped/crashing/backup", "oci/equipped/resizing/evacuate")
 
 
 @pytest.mark.long

@@ -13,6 +13,7 @@ from nova0.host.guests.guests import Guests
 from nova0.host.guests.records import checked_uuid
 from nova0.host.operations import instant
 from nova0.objects.errors import DriverError, InstanceNotFound, NetworkError, NotSupported, Stale, VolumeError
+from nova0.objects.fields import STRIDE
 from nova0.objects.instance import storage_of
 from nova0.system.crashpoints import crash_point
 from nova0.system.threads import offload
@@ -24,6 +25,8 @@ def delete(guests: Guests, uuid: str, generation: int) -> None:
     if guests.records.get(uuid) is None:  # it was deleted here later than a restored store knows
         generation = max(generation, guests.records.deleted_at_generation(uuid))
     _refuse_older(guests, uuid, generation)
+    if (record := guests.records.get(uuid)) and record.generation // STRIDE < generation // STRIDE:
+        _abandon_volumes(guests, uuid)  # The server has a newer guest on another host.
     with guests.overtaking(uuid, generation), guests.locks.hold(uuid):
         _refuse_older(guests, uuid, generation)
         guests.records.add_tombstone(uuid, generation)
@@ -85,12 +88,17 @@ def remove(guests: Guests, uuid: str) -> None:
 def remove_unassigned(guests: Guests, uuid: str, generation: int) -> None:
     """What was unassigned when this generation was reported to the store; left alone if it has grown since."""
     if (record := guests.records.get(uuid)) and record.generation <= generation:
-        with suppress(NotSupported, InstanceNotFound):  # A deferred deletion may hold the lock, and wait for a volume.
-            guests.volumes.driver_of(uuid).abandon(uuid)
+        _abandon_volumes(guests, uuid)
     with guests.overtaking(uuid, generation), guests.locks.hold(uuid):
         if guests.records.highest(uuid) <= generation:
             guests.records.add_tombstone(uuid, max(generation, 1))
             remove(guests, uuid)
+
+
+def _abandon_volumes(guests: Guests, uuid: str) -> None:
+    """Fail the I/O of a guest that has lost its volumes. Call this before taking its lock, whose holder may wait too."""
+    with suppress(NotSupported, InstanceNotFound):
+        guests.volumes.driver_of(uuid).abandon(uuid)
 
 
 def _refuse_older(guests: Guests, uuid: str, generation: int) -> None:
