@@ -14,7 +14,7 @@ from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import DeferredCallRow, OperationRow
 from nova0.controller.hosts import retry
 from nova0.controller.volume.scheduler import pools, takeover
-from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportRow, VolumeRow
+from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportRow, VolumeRow, VolumeSnapshotRow
 from nova0.host.operations import by_person
 from nova0.host.volumes import volumes as host_volumes
 from nova0.objects.errors import DriverError, StartRefused, VolumeError
@@ -97,6 +97,16 @@ def test_it_moves_with_its_snapshots_and_back_and_is_as_any_other_afterwards(wor
     world.new_volume(source_volid=volume, size=2)
     attach(world, world.boot(), volume)
     assert not cinder(world, "GET", "/messages").json()["messages"]
+
+
+def test_it_moves_although_a_wrong_clock_has_dated_its_larger_snapshot_first(world):
+    volume = world.new_volume()
+    first, _ = one_place(world, volume), snapshot(world, volume)
+    act(world, volume, "os-extend", new_size=2)
+    world.wait_idle()
+    larger = snapshot(world, volume)
+    world.store.write(lambda: VolumeSnapshotRow.change({"id": larger}, created_at=1))
+    assert migrated(world, volume) != first
 
 
 def test_while_it_moves_nothing_else_changes_it_and_its_project_sees_no_second_volume(world):

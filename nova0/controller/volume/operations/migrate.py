@@ -60,6 +60,7 @@ class Migrate(VolumeOperation[MigrateState]):
     def order(self) -> Done:
         def parts() -> list[Part]:
             found = [Part(one.id, one.size_gb, new_id()) for one in snapshots.of_volume(self.uuid)]
+            found.sort(key=lambda one: one.size_gb)  # The copy cannot shrink, and a wrong clock changes the order.
             return found if self.state.mirrored_by else [*found, Part(None, self.stored().size_gb, new_id())]
 
         def commit() -> None:
