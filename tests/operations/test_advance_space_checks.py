@@ -30,6 +30,8 @@ def spare(world, monkeypatch):
     def revert_needs(self, volume_id, snapshot_id):
         return [(self._folder, 20 * MIB)]
 
+    for state in world.host_dirs.values():  # A host would report a pool without its directory as broken.
+        (state / "volumes/fake").mkdir(parents=True, exist_ok=True)
     monkeypatch.setattr(free_space, "shutil", SimpleNamespace(disk_usage=usage))
     monkeypatch.setattr(FakeVolumeDriver, "directory", lambda self: self._folder, raising=False)
     monkeypatch.setattr(FakeVolumeDriver, "copy_bytes", lambda self, id, snapshot: 100 * MIB, raising=False)

@@ -35,6 +35,7 @@ CONSEQUENCES = (
 FAILURES = {
     f"{INJECTED}|The volume's back end failed": DRIVERS,
     "is paused for a volume swap|has not finished an earlier swap": DRIVERS | CRASHES,  # Its rollback is repeated.
+    "instance_build_timeout": {"lost_starts", "failing_drivers"},  # A skipped day can begin during their boots.
     "no answer to conductor": CRASHES,
     "no agent serves 'conductor'|no such agent is known|is unreachable|restarted during the migration": CRASHES,
     "is down: no heartbeats|could not cache every image|has capacity for the copy": CRASHES,  # A restart takes time.
