@@ -168,6 +168,20 @@ def test_a_volume_backed_server_keeps_its_copies_if_its_guest_cannot_be_paused(w
     assert len(listed(world, "snapshots")) == 2
 
 
+def test_a_volume_backed_server_keeps_its_last_copies_while_the_next_can_still_be_rolled_back(world):
+    server = backed(world, mapping("blank", volume_size=1))
+    run(world, plan := add(world, server_id=server, rotation=1))
+    query = "SELECT id FROM volume_snapshot WHERE volume_id = ?", volumes_of(world, server)[-1]
+    before = world.sql(*query)
+    with world.held("end_hold") as reached:
+        start(world, plan)
+        reached()
+        world.conductor.run_backup_plans()
+        assert world.act(server, "forceDelete").status == 202
+    world.wait_idle()
+    assert len(before) == 1 and world.sql(*query) == before
+
+
 def refuse(*arguments, **options):
     raise NoSpace("lab1: the disk is full")
 

@@ -179,7 +179,7 @@ def _run(plan_id: str, moment: float) -> int:
     ids = {id for _, rows in groups for id in rows}
     runs = {id: run for id, run in plan.runs.items() if id in ids}
     for id, run in runs.items():
-        if "volume_id" in run:
+        if "volume_id" in run and not _may_lose_its_copies(run):
             of_volumes.rotate(plan, id, run, _context(plan))
     pending = ids.intersection(plan.pending)
     if _has_reached_its_time(plan):
@@ -205,6 +205,12 @@ def _run(plan_id: str, moment: float) -> int:
     if (runs | begun, sorted(pending - begun.keys())) != (plan.runs, plan.pending):
         BackupPlanRow.change({"id": plan.id}, runs=runs | begun, pending=sorted(pending - begun.keys()))
     return sum("operation" in run for run in begun.values())
+
+
+def _may_lose_its_copies(run: Run) -> bool:
+    """Return whether a rollback of a run's operation can still delete the copies that are complete."""
+    operation = _operation(run)
+    return operation is not None and operation.kind == SaveVolumes.kind and operation.state in UNFINISHED
 
 
 def _has_reached_its_time(plan: BackupPlanRow) -> bool:
