@@ -114,7 +114,9 @@ def lost_starts(run):
         machine = hosts.get(KERNEL.current.computer.name)
         if name == "host.start.permitted" and machine and not group and _is_chosen(name, chance=1):
             fault, duration_s = run.rng.choice((faults.isolation, faults.freeze)), run.rng.choice(OUTAGES_S)
-            test.loop.run_callback(group.spawn, run.checked, run.apply, fault, machine, lambda: gevent.sleep(duration_s))
+            test.loop.run_callback(
+                group.spawn, run.checked, run.apply, fault, machine, lambda: gevent.sleep(duration_s)
+            )
             gevent.sleep(0.1)
 
     with _calling(reach.ON_CRASH_POINT, passes):
@@ -156,4 +158,13 @@ def guest_failures(run):
     return _at_steps(run, "guest failure", 0.6, act)
 
 
-ALL = (crash_points, crash_points, failing_drivers, failing_drivers, outages, lost_starts, interruptions, guest_failures)
+ALL = (
+    crash_points,
+    crash_points,
+    failing_drivers,
+    failing_drivers,
+    outages,
+    lost_starts,
+    interruptions,
+    guest_failures,
+)

@@ -232,7 +232,9 @@ class Run(logging.Handler):
 
     def await_alert(self, has_arrived, what, is_refused):
         if is_refused:  # The alert must then arrive when the destination works again.
-            self.apply(faults.failing_destination, self.cloud.controller, lambda: gevent.sleep(self.rng.uniform(60, 200)))
+            self.apply(
+                faults.failing_destination, self.cloud.controller, lambda: gevent.sleep(self.rng.uniform(60, 200))
+            )
         wait_until(has_arrived, what, ALERT_S * (2 if is_refused else 1), 2)
 
     def wait_for_alerts(self, must_end):

@@ -96,7 +96,7 @@ def remove_unassigned(guests: Guests, uuid: str, generation: int) -> None:
 
 
 def _abandon_volumes(guests: Guests, uuid: str) -> None:
-    """Fail the I/O of a guest that has lost its volumes. Call this before taking its lock, whose holder may wait too."""
+    """Fail the I/O of a guest that has lost its volumes. Call this without its lock, whose holder may wait too."""
     with suppress(NotSupported, InstanceNotFound):
         guests.volumes.driver_of(uuid).abandon(uuid)
 
