@@ -178,7 +178,8 @@ def accept(cloud, gives_up=False):
         KERNEL.note(f"differences: {differences}")
         for one in sorted(differences, key=lambda one: (one["kind"] == "snapshot", one["kind"])):
             if one["state"] == "missing":
-                cloud.given_up |= {one["id"]} if gives_up or one["id"] in cloud.never_ready else set()
+                has_failed = cloud.sql("SELECT 1 FROM volume WHERE id = ? AND status LIKE 'error%'", one["id"])
+                cloud.given_up |= {one["id"]} if gives_up or has_failed or one["id"] in cloud.never_ready else set()
                 KERNEL.note(f"deletes {one['id']}: {refusal(_delete, cloud.admin, one['kind'], one['id'])}")
             if owner := re.search(r"belongs to (\S+) in the database", one["error"]):
                 cloud.has_address_conflict = True

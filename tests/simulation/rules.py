@@ -28,7 +28,9 @@ ENDS = {
 STARTS_AGAIN = ("rebuild", "restore_snapshot", "restore_plan_backup", "restore_backup")
 # A failed rebuild ends in ERROR as in Nova. A restore does so if its volumes cannot be reverted either.
 ERROR_AFTER_ROLLBACK = ("rebuild", "restore_backup")
-_GOOD = "status IN ('available', 'restoring', 'backing-up')"
+# A copy does not count while a rollback of its run can still delete it.
+_GOOD = """status IN ('available', 'restoring', 'backing-up') AND coalesce(set_id, '') NOT IN (
+    SELECT data ->> 'set_id' FROM operation WHERE kind = 'save_volumes' AND finished_at IS NULL AND NOT past_return)"""
 _PLAN_COPIES = f"""
     SELECT p.id, c.volume_id, c.id, c.created_at FROM backup_plan AS p JOIN (
         SELECT id, volume_id, plan_id, created_at FROM volume_snapshot WHERE {_GOOD} AND NOT is_managed
@@ -67,7 +69,7 @@ class Kept:
         self._until.clear()
 
     def complaints(self):
-        existing = {id for (id,) in self._lab.sql(_EXISTING)}
+        existing = {id for (id,) in self._lab.sql(_EXISTING)} | self._lab.cloud.given_up
         for id, until in list(self._until.items()):
             is_late = until == float("inf") or not self._lab.cloud.had_wrong_clock
             if id not in existing and KERNEL.true_time() < until and is_late:
