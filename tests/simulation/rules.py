@@ -154,7 +154,8 @@ class Rules:
             good, known = current.get(key, []), self._copies.get(key, [])
             ordered = [*known, *(one for one in good if one not in known)]
             for copy in (one for one in known if one not in good):
-                first = 0 if self._cloud.had_wrong_clock else ordered.index(copy)  # Such a clock changes the order.
+                # A wrong clock changes the order, and so does the drift between two controllers.
+                first = 0 if self._cloud.had_wrong_clock or "promote" in self._cloud.causes else ordered.index(copy)
                 newer = [one for one in ordered[first:] if one in good]
                 rotation = self._sql("SELECT rotation FROM backup_plan WHERE id = ?", key[0])
                 if rotation and len(newer) < rotation[0][0] and self._sql(_IS_IN_USE, key[1], key[1]):
