@@ -39,7 +39,7 @@ FAILURES = {
     "no answer to conductor": CRASHES,
     "no agent serves 'conductor'|no such agent is known|is unreachable|restarted during the migration": CRASHES,
     "is down: no heartbeats|could not cache every image|has capacity for the copy": CRASHES,  # A restart takes time.
-    "is not running|the guest resumed before|guest stopped on|did not stay up": {"guest_failures"},
+    "is no(t| longer) running|the guest resumed before|guest stopped on|did not stay up": {"guest_failures"},
     "there is no space for its disk|blocked by a disk error": {"guest_failures"},
     "": OUTAGES | RECOVERIES | {"full_disk"},
 }

@@ -15,8 +15,8 @@ from nova0.controller.db.backends import factory
 from nova0.controller.db.operation_tables import UNFINISHED
 from nova0.controller.replication import standby
 from nova0.host.compute.compute_host import ComputeHost
-from nova0.host.virt.fake import FakeDriver
-from nova0.objects.states import PowerState
+from nova0.host.virt.fake import FakeDriver, FakeMigration
+from nova0.objects.states import PowerState, SourceState
 from nova0.replica import store_copy
 from tests.contract.lab import Lab
 from tests.simulation import conductor
@@ -75,6 +75,8 @@ class Cloud(Lab):
         self.conductor, self.drivers = conductor.observe(), Drivers()
         self.causes = set()  # It has the names of the faults since the cloud was at rest.
         self.had_wrong_clock, self.users_wait = False, False
+        self._cut_boots = set()  # A power cut has ended these boots of guests.
+        self._report_power_cuts()
         self._watch_agents()
         self._watch_guests()
         self._watch_copies()
@@ -171,6 +173,7 @@ class Cloud(Lab):
         if guests := self.guests(machine):
             off = {uuid: one | {"power": PowerState.SHUTDOWN} for uuid, one in guests.items() if one["power"] in ON}
             (machine.state / HYPERVISOR_FILE).write_text(json.dumps(guests | off))
+            self._cut_boots |= {(machine.name, uuid, one["boots"]) for uuid, one in off.items()}
 
     def power_on(self, machine):
         """Start nova0 as the systemd unit does, until it runs or the power fails again."""
@@ -227,6 +230,17 @@ class Cloud(Lab):
 
     def kill(self, machine):
         self.signal(machine, signal.SIGKILL)
+
+    def _report_power_cuts(self):
+        """Let a live migration tell a guest that a power cut has ended from one that has shut down, as libvirt does."""
+        outcome = FakeMigration.outcome
+
+        def reported(migration, uuid):
+            driver, state = migration._driver, outcome(migration, uuid)
+            is_cut = state == SourceState.STOPPED and (driver.host, uuid, driver._guest(uuid).boots) in self._cut_boots
+            return SourceState.LOST if is_cut else state
+
+        FakeMigration.outcome = reported
 
     def _watch_agents(self):
         open_host = ComputeHost.open

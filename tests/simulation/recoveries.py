@@ -68,9 +68,10 @@ def evacuate(cloud, rng):
         if id != cloud.pet:
             refused = refusal(cloud.admin.call, "POST", f"/v2.1/servers/{id}/action", {"evacuate": {}})
             KERNEL.note(f"evacuates {id}: {refused}")
-    gevent.sleep(rng.uniform(0, 10))
+    patience = rng.choice((0, 1, 1))  # An evacuation that is still running when the fence ends must turn back.
+    gevent.sleep(patience * rng.uniform(0, 10))
     cloud.power_on(host)
-    gevent.sleep(rng.uniform(0, 5))
+    gevent.sleep(patience * rng.uniform(0, 5))
     cloud.controller.run("fence", "--undo", host.name)
     elsewhere = cloud.sql("SELECT id FROM volume WHERE host IS NOT ?", host.name)
     if cloud.sql("SELECT 1 FROM kept_copy") or set(volumes) & set(elsewhere):  # A restore keeps the old copies.
