@@ -64,6 +64,7 @@ def start(args, scenario, seed, scratch):
     try:
         limit_s = MAX_CASE_CPU_S if args.case else MAX_SEED_CPU_S
         resource.setrlimit(resource.RLIMIT_CPU, (limit_s, limit_s + 10))
+        _set_handler(signal.SIGINT, signal.SIG_DFL)
         _set_handler(signal.SIGXCPU, lambda *_: KERNEL.fail(f"it needs over {limit_s} s of CPU time"))
         result = simulate(args, scenario, seed, root)
         with _open(root.with_suffix(".json"), "w") as file:
@@ -132,7 +133,8 @@ def main():
 
         Notes._apply = lambda _: None  # The sample service's daemon is a real process, which a simulation cannot have.
         if not (scenario := vars(cases).get(args.case) if args.case else unattended.main):
-            sys.exit(f"simulate: tests/simulation/cases.py has no function {args.case}")
+            _write(2, f"simulate: tests/simulation/cases.py has no function {args.case}\n".encode())
+            return 1
         reach.install()
         warm_up()
         while waiting or running:
@@ -175,6 +177,9 @@ def summarize(args, results):
 
 
 if __name__ == "__main__":
-    code = main()
-    sys.stdout.flush()
+    try:
+        code = main()
+        sys.stdout.flush()
+    except (KeyboardInterrupt, BrokenPipeError) as error:
+        code = 128 + (signal.SIGPIPE if isinstance(error, BrokenPipeError) else signal.SIGINT)
     _exit(code)  # The finalizers of the patched modules would print tracebacks.

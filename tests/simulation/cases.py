@@ -14,12 +14,16 @@ from nova0.agents.conductor import ConductorAgent
 
 from nova0.cli import asking
 from nova0.controller.compute.operations.boot import Boot
+from nova0.controller.compute.operations.live_migrate import LiveMigrate
+from nova0.controller.compute.operations.revert_resize import RevertResize
 from nova0.controller.conductor.operation import RetryAfter
+from nova0.controller.hosts import deferred_calls
 from nova0.controller.volume.operations.migrate import Migrate
 from nova0.controller.workflows.copy_server import CopyServer
 from nova0.host.virt.fake import FakeDriver
 from nova0.host.volumes.fake import FakeVolumeDriver
 from nova0.objects.states import PowerState
+from nova0.replica import store_copy
 from tests.contract import declared
 from tests.faults import writers
 from tests.simulation import crashes, decade, faults, recoveries, unattended
@@ -126,6 +130,51 @@ def promotion_during_a_boot():
     cloud.controller = cloud.standby
     recoveries.accept(cloud)
     assert cloud.status_of(id) == "ACTIVE" and [list(cloud.guests(one)) for one in cloud.hosts] == [[id], []]
+
+
+def promotion_during_a_revert():
+    """The standby rolled back a revert that the lost controller had finished, and the server ran twice."""
+    (run := unattended.Run(1)).cloud.start()
+    cloud, may_continue, power_off = run.cloud, [], RevertResize.power_off
+    RevertResize.power_off = lambda self: power_off(self) if may_continue else RetryAfter(seconds=0.1)
+    body = {"name": "new", "imageRef": cloud.admin.need("images"), "flavorRef": "42", "networks": "none"}
+    id = cloud.admin.call("POST", "/v2.1/servers", {"server": body | {"host": cloud.host.name}})["server"]["id"]
+    for action, status in (("migrate", "ACTIVE"), ("revertResize", "VERIFY_RESIZE")):
+        wait_until(lambda status=status: cloud.status_of(id) == status)
+        cloud.admin.call("POST", f"/v2.1/servers/{id}/action", {action: None})
+    cloud.wait_for_copy()
+    offer, store_copy.Files.write = store_copy.Files.write, lambda *_: gevent.sleep(3600)  # The copy now lags.
+    may_continue.append(True)
+    deliver, deferred_calls.deliver = deferred_calls.deliver, lambda *_: None  # The resize's host keeps its guest.
+    wait_until(lambda: cloud.status_of(id) == "ACTIVE", interval_s=0.01)
+    cloud.power_off(cloud.controller)
+    store_copy.Files.write, deferred_calls.deliver = offer, deliver
+    cloud.wait_for_loss()
+    cloud.standby.run("standby", "promote", "--yes")
+    cloud.controller = cloud.standby
+    recoveries.accept(cloud)
+    assert cloud.status_of(id) == "ACTIVE"
+
+
+def deletion_during_a_live_migration():
+    """A deletion freed a server's address while its guest ran on the unreachable target of its live migration."""
+    cloud, settle, may_continue = _started(), LiveMigrate.settle, []
+    LiveMigrate.settle = lambda self: settle(self) if may_continue else RetryAfter(seconds=0.1)
+    network = cloud.admin.need("subnets") and cloud.admin.need("networks")
+    body = {"name": "new", "imageRef": cloud.admin.need("images"), "flavorRef": "42", "host": cloud.host.name}
+    id = cloud.admin.call("POST", "/v2.1/servers", {"server": body | {"networks": [{"uuid": network}]}})["server"]["id"]
+    wait_until(lambda: cloud.status_of(id) == "ACTIVE")
+    move = {"os-migrateLive": {"host": None, "block_migration": "auto"}}
+    cloud.admin.call("POST", f"/v2.1/servers/{id}/action", move)
+    wait_until(lambda: cloud.sql("SELECT 1 FROM operation WHERE step = 'settle'"))
+    held = "SELECT 1 FROM port WHERE device_id = ? UNION ALL SELECT 1 FROM claim WHERE instance_uuid = ? AND host = ?"
+    with faults.isolation(cloud, cloud.standby, None):
+        cloud.admin.call("POST", f"/v2.1/servers/{id}/action", {"forceDelete": None})
+        gevent.sleep(120)
+        assert cloud.sql("SELECT 1 FROM instance WHERE deleted_at > 0") and id in cloud.guests(cloud.standby)
+        assert len(cloud.sql(held, id, id, cloud.standby.name)) == 2
+    wait_until(lambda: not cloud.operations(), cloud.operations, 300, 1)
+    assert not cloud.sql(held, id, id, cloud.standby.name) and not cloud.guests(cloud.standby)
 
 
 def restore_during_a_copy():

@@ -21,6 +21,8 @@ CONFLICTS = (
     "another request stopped it|was changed by another request|Nothing was changed$",
     "must not be migrating|at check: The backup of volume .* was deleted",
     "is suspended, and cannot be notified|is no longer reserved for the server",
+    "a volume is being created from .* Retry|the copy was deleted before it was complete",
+    "was deleted while the volume was being created",
     "`nova0 restore PATH` was interrupted",  # A plan's test gives way to a request, and removes its files.
 )
 # These failures only follow from that of another operation, which must have its own explanation.
@@ -30,13 +32,14 @@ CONSEQUENCES = (
     "was deleted here at generation|: the (volume|backup) was deleted|: volume \\S+ was deleted",
     "^migrate-server: .* is incomplete",
     "The server could not mirror the volume",
+    "^volume.recover: .*virtual size of 0",  # The fake driver's disk is empty until its creation has written to it.
     "see `openstack volume message list`|a volume snapshot failed or was deleted",
 )
 FAILURES = {
     f"{INJECTED}|The volume's back end failed": DRIVERS,
     "is paused for a volume swap|has not finished an earlier swap": DRIVERS | CRASHES,  # Its rollback is repeated.
     "instance_build_timeout": {"lost_starts", "failing_drivers"},  # A skipped day can begin during their boots.
-    "no answer to conductor": CRASHES,
+    "no answer to conductor|stream migration .*: connection lost": CRASHES,
     "no agent serves 'conductor'|no such agent is known|is unreachable|restarted during the migration": CRASHES,
     "is down: no heartbeats|could not cache every image|has capacity for the copy": CRASHES,  # A restart takes time.
     "is no(t| longer) running|the guest resumed before|guest stopped on|did not stay up": {"guest_failures"},
@@ -46,7 +49,8 @@ FAILURES = {
 REPAIRS = {
     "allocation audit": set(),
     "is marked as deleted but is still assigned": set(),
-    "has a newer state on|guests that are not in the database": RECOVERIES,
+    "has a newer state on": RECOVERIES,
+    "guests that are not in the database": RECOVERIES | {"slow_link", "bad_network"},  # A report may be late.
     "but that host has no such guest": RECOVERIES,
     "the database no longer places|removed \\d+ guests of servers|removing the abandoned copy": ALL,
     "runs on \\S+ though it should be stopped": ALL,

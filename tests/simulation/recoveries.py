@@ -25,9 +25,10 @@ def restore(cloud, rng):
         missing = cloud.controller.json("restore", place, "--yes")["missing_data"]
         if was_interrupted:
             cloud.power_on(cloud.controller)
-        for lost in missing:
-            assert lost["kind"] == "volume backup", lost  # A backup of the cloud omits these, and says so.
-            refusal(example("backups").delete, cloud.admin, lost["id"])
+        assert all(one["kind"] == "volume backup" for one in missing), missing  # A cloud's backup omits these.
+        for _ in missing:  # An incremental backup must go before its parent.
+            for lost in missing:
+                _as_operator(cloud, example("backups").delete, lost["id"])
         accept(cloud)
     cloud.add_standby(cloud.standby)
 
@@ -181,11 +182,11 @@ def accept(cloud, gives_up=False):
             if one["state"] == "missing":
                 has_failed = cloud.sql("SELECT 1 FROM volume WHERE id = ? AND status LIKE 'error%'", one["id"])
                 cloud.given_up |= {one["id"]} if gives_up or has_failed or one["id"] in cloud.never_ready else set()
-                KERNEL.note(f"deletes {one['id']}: {refusal(_delete, cloud.admin, one['kind'], one['id'])}")
+                KERNEL.note(f"deletes {one['id']}: {_as_operator(cloud, _delete, one['kind'], one['id'])}")
             if owner := re.search(r"belongs to (\S+) in the database", one["error"]):
                 cloud.has_address_conflict = True
                 cloud.given_up.add(owner[1])  # The operator deletes it on purpose, even if it is a newer resource.
-                refusal(_delete, cloud.admin, "server", owner[1])
+                _as_operator(cloud, _delete, "server", owner[1])
                 for kind in ("load balancers", "VPNs", "ports"):
                     refusal(example(kind).delete, cloud.admin, owner[1])
             if one["detail"].endswith("the database uses none"):
@@ -193,12 +194,23 @@ def accept(cloud, gives_up=False):
             is_unwanted = one["state"] == "conflict" or "owner is unknown" in one["error"]  # A migration has made it.
             for copy in one["copies"] if is_unwanted else ():  # It refuses the copy that is in use.
                 KERNEL.note(cloud.controller.run("store", "accept", "--discard", copy, "--yes", code=None).stderr)
+            conflicts.update([one["id"]] * (one["state"] == "conflict"))
         is_open = any(one["state"] in ("busy", "missing") or one["error"] for one in differences)
         return not is_open and not cloud.operations()
 
-    differences = []
+    differences, conflicts = [], set()
     wait_until(accepted, lambda: (differences, cloud.operations()), TIMEOUT_S, 10)
+    if cloud.pet in conflicts and cloud.status_of(cloud.pet) == "SHUTOFF":  # The operator has kept a stopped copy.
+        cloud.admin.call("POST", f"/v2.1/servers/{cloud.pet}/action", {"os-start": None})
     cloud.controller.run("store", "files", "--delete-unreferenced", "--yes", code=None)
+
+
+def _as_operator(cloud, function, *arguments):
+    """Return the refusal of a request, or None. A restore may have ended the operator's token."""
+    if (refused := refusal(function, cloud.admin, *arguments)) and refused.status == 401:
+        cloud.admin.sign_in()
+        return refusal(function, cloud.admin, *arguments)
+    return refused
 
 
 def _delete(admin, kind, id):

@@ -259,8 +259,8 @@ _FAILED_DELETIONS = f"""SELECT subject, request_id FROM operation WHERE kind = '
 _BEFORE_RESTORES = """SELECT old.request_id FROM operation AS old JOIN operation AS new
     ON new.subject = old.subject AND new.id > old.id WHERE old.kind = 'delete' AND new.kind = 'recover'"""
 _FAILED_UPLOADS = "SELECT id FROM image WHERE name IN ('app', 'imported') AND status <> 'active' AND deleted_at IS NULL"
-_FAILED_TO_START = """SELECT 1 FROM instance WHERE uuid = ? AND vm_state = 'error' AND task_state IS NULL
-    AND uuid IN (SELECT subject FROM operation WHERE state = 'failed' AND past_return)"""
+_FAILED_TO_START = """SELECT 1 FROM instance WHERE uuid = ? AND vm_state IN ('error', 'stopped')
+    AND task_state IS NULL AND uuid IN (SELECT subject FROM operation WHERE state = 'failed' AND past_return)"""
 _JSON_PATCH = "application/openstack-images-v2.1-json-patch"
 _QUOTAS = ("volumes", "snapshots", "backups")
 _TIMES = ({}, {}, {"time": "03:00"})

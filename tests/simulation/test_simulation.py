@@ -13,6 +13,8 @@ REGRESSIONS = (
     "promotion_of_a_replaced_controller",
     "abandoned_copy_of_a_disk",
     "promotion_during_a_boot",
+    "promotion_during_a_revert",
+    "deletion_during_a_live_migration",
     "power_cut_after_removing_a_copy",
     "power_cut_after_a_volume_backup",
     "power_cut_after_removing_a_standby",

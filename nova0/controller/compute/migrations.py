@@ -100,9 +100,13 @@ def arrive(old: InstanceRow, host: str) -> None:
 def leave(uuid: str, host: str, scheduler: Scheduler, disk: str | None = None) -> None:
     """The server needs nothing any more of what it has on that host for a move. `disk` goes by its name, too: the
     host refuses the delete if the server has come there again before it."""
-    row = InstanceRow.known("uuid", uuid)
     claims.free(uuid, host, claims.MOVE)
     after_commit(partial(scheduler.refused, host, uuid))
+    _remove_guest(uuid, host, disk)
+
+
+def _remove_guest(uuid: str, host: str, disk: str | None = None) -> None:
+    row = InstanceRow.known("uuid", uuid)
     if host != row.host:
         networks.drop_binding(uuid, host)
         exports.withdraw_of_server(uuid, host=host)
@@ -112,9 +116,15 @@ def leave(uuid: str, host: str, scheduler: Scheduler, disk: str | None = None) -
 
 
 def leave_other_hosts(uuid: str, scheduler: Scheduler) -> None:
-    """The server ends: it will go back nowhere."""
+    """Remove a server that is ending from the other hosts of its moves.
+
+    A host that may be running the guest keeps its allocation, which the caller frees after the removal.
+    """
     for claim in ClaimRow.where("instance_uuid = ? AND purpose = ?", uuid, claims.MOVE):
-        leave(uuid, claim.host, scheduler)
+        if claim.host == start_permission.unsettled_target(uuid):
+            _remove_guest(uuid, claim.host)
+        else:
+            leave(uuid, claim.host, scheduler)
     if migration := unconfirmed_migration(uuid):
         set_status(migration.uuid, "confirmed")
 

@@ -79,6 +79,12 @@ def give_ahead(uuid: str, host: str, after: str) -> None:
     StartPermissionRow.put(instance_uuid=uuid, host=host, after=after)
 
 
+def unsettled_target(uuid: str) -> str | None:
+    """Return the host to which a live migration may already have handed the guest. Call this in a transaction."""
+    rows = StartPermissionRow.select().where(StartPermissionRow.instance_uuid == uuid)
+    return next((row.host for row in rows if row.after), None)
+
+
 def take_back_ahead(uuid: str) -> None:
     """In a transaction: the move is off, and the server does not run on its target."""
     StartPermissionRow.delete().where(

@@ -5,6 +5,7 @@ import itertools
 import random
 import select
 import signal
+import sys
 import traceback
 from collections import Counter
 from pathlib import Path
@@ -116,7 +117,9 @@ class Kernel:
         self.greenlet.switch()
 
     def fail_with_traceback(self):
-        self.fail(traceback.format_exc(limit=-3))
+        error = sys.exception()
+        frames = traceback.format_tb(error.__traceback__, limit=-3)
+        self.fail("".join([*traceback.format_exception_only(error), *frames]).rstrip())
 
     def suspend(self, seconds):
         """Let time pass as if all computers were suspended: their timers stand still, but their clocks do not."""

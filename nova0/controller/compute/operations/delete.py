@@ -37,7 +37,7 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import now
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, ServerGroupRow, ShelvedFirmwareRow
 from nova0.controller.hooks import Hook
-from nova0.controller.hosts import retry
+from nova0.controller.hosts import deferred_calls, retry
 from nova0.controller.image import catalogue
 from nova0.controller.network import exposure, server_firewall
 from nova0.controller.network import facade as networks
@@ -145,9 +145,13 @@ class Delete(ServerOperation[DeleteState]):
         """Have the server's cell delete it. The server stays visible until then, because it may still be running."""
         return WITHDRAW.one(self, self.instance()) or Done(next="release")
 
-    def release(self) -> Done:
-        """Claim, ports and addresses given back; the row stays as history."""
-        network_ids = self.context.store.read(lambda: networks.affected_networks(self.uuid))
+    def release(self) -> Done | RetryAfter:
+        """Free the allocation, the ports and the addresses. The row stays as history."""
+        network_ids, may_run = self.context.store.read(
+            lambda: (networks.affected_networks(self.uuid), _may_run_on_target(self.uuid))
+        )
+        if may_run:
+            return RetryAfter(seconds=retry.DELETION.pause_s, commit=self._hide)
 
         def commit() -> None:
             claims.free(self.uuid)
@@ -211,6 +215,14 @@ class Delete(ServerOperation[DeleteState]):
             user_data=None,
         )
         finish_action(self)
+
+
+def _may_run_on_target(uuid: str) -> bool:
+    """Return whether the target of an interrupted live migration has yet to remove the guest."""
+    target = start_permission.unsettled_target(uuid)
+    if target is None or _gone_for_good(target):
+        return False
+    return any(call.host == target and call.method == "delete" for call in deferred_calls.of_server(uuid))
 
 
 def _gone_for_good(host: str) -> bool:

@@ -5,11 +5,13 @@ from __future__ import annotations
 
 import secrets
 from contextlib import suppress
+from functools import partial
 from typing import ClassVar, TypeVar
 
 from msgspec import field
 
-from nova0.controller.compute.hosts import reports
+from nova0.controller.compute.hosts import outdated_servers, reports
+from nova0.controller.compute.operations import duplicates
 from nova0.controller.compute.operations.stop import SHUTDOWN_TIMEOUT_S
 from nova0.controller.conductor.base import retry_step
 from nova0.controller.conductor.operation import (
@@ -177,6 +179,9 @@ class StagedOperation(ServerOperation[StagedStateT]):
 
     def roll_back(self) -> Done:
         """The store never changed what the server is made of. A new generation has its host define it so again."""
+        is_outdated = partial(outdated_servers.is_marked, self.uuid)
+        if self.state.restart and self.context.store.read_short(is_outdated) and duplicates.runs_elsewhere(self):
+            self.state.restart = False
 
         def commit() -> None:
             raise_generation(self.uuid)
