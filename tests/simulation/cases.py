@@ -209,6 +209,25 @@ def restore_after_a_failed_deletion():
     assert not cloud.sql("SELECT 1 FROM operation WHERE kind = 'recover'"), done.stdout + done.stderr
 
 
+def restore_of_a_server_that_was_deleted_during_a_move():
+    """The restore cancelled the queued removal of the deleted server's guest from the old host of its move."""
+    cloud = _started()
+    body = {"name": "new", "imageRef": cloud.admin.need("images"), "flavorRef": "42", "networks": "none"}
+    id = cloud.admin.call("POST", "/v2.1/servers", {"server": body | {"host": cloud.host.name}})["server"]["id"]
+    wait_until(lambda: cloud.status_of(id) == "ACTIVE")
+    cloud.controller.run("backup", "--all", place := str(cloud.folder / "backups"))
+    rebuild = {"rebuild": {"imageRef": body["imageRef"]}}  # An audit removes only a guest with its first disk.
+    for action, status in ((rebuild, "ACTIVE"), ({"migrate": None}, "VERIFY_RESIZE")):
+        cloud.admin.call("POST", f"/v2.1/servers/{id}/action", action)
+        wait_until(lambda status=status: cloud.status_of(id) == status)
+    with faults.isolation(cloud, cloud.host, None):
+        cloud.admin.call("POST", f"/v2.1/servers/{id}/action", {"forceDelete": None})
+        wait_until(lambda: not cloud.operations() and cloud.issues(), cloud.operations, 120, 1)
+        cloud.controller.run("restore", place, "--server", id, "--yes")
+    wait_until(lambda: id not in cloud.guests(cloud.host), "the old host has removed its guest", 300, 1)
+    assert cloud.status_of(id) == "ACTIVE" and id in cloud.guests(cloud.standby)
+
+
 def restore_after_an_alert():
     """An alert that was newer than the restored backup got no closing message."""
     (cloud := Cloud()).start(has_standby=False)

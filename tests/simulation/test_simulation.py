@@ -29,6 +29,7 @@ REGRESSIONS = (
     "restore_after_a_volume_migration",
     "restore_after_a_failed_deletion",
     "restore_during_a_copy",
+    "restore_of_a_server_that_was_deleted_during_a_move",
     "crash_of_a_host_during_a_backup",
     "failed_deletion_after_a_migration",
 )

@@ -60,9 +60,10 @@ def _append(host: str, topic: str, method: str, subject: str, arguments: tuple[A
         DeferredCallRow.create(host=host, topic=topic, method=method, subject=subject, arguments=stored)
 
 
-def discard(subject: str) -> None:
+def discard(subject: str, except_method: str = "") -> None:
     """Remove the queued calls for a server or volume."""
-    DeferredCallRow.delete().where(DeferredCallRow.subject == subject).execute()
+    table = DeferredCallRow
+    table.delete().where(table.subject == subject, table.method != except_method).execute()
 
 
 def of_server(uuid: str) -> list[DeferredCallRow]:

@@ -60,7 +60,7 @@ def begin_server(
             server_rows.create(saved)
             row = InstanceRow.known("uuid", uuid)
         start_permission.withdraw(uuid)
-        server_rows.unplace(row)
+        server_rows.unplace(row, was_deleted)
         obstacles = {one: shares.obstacle(one, uuid) for one in row.spec.shares}
         usable = tuple(one for one, why in obstacles.items() if not why)
         current = {"rescue": None, "shares": usable, "metadata_options": row.spec.metadata_options}

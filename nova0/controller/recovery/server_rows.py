@@ -125,15 +125,18 @@ def follow(uuid: str, host: str, copies: dict[str, ServerCopy], details: adoptio
     return notes
 
 
-def unplace(row: InstanceRow) -> None:
-    """Remove the store's record of where a server is. A guest that its old host may still have is kept."""
+def unplace(row: InstanceRow, was_deleted: bool = False) -> None:
+    """Remove the store's record of where a server is. A guest that its old host may still have is kept.
+
+    If the server `was_deleted`, the hosts that have not yet received that deletion still remove their guests.
+    """
     uuid = row.uuid
     if row.host:
         kept_copies.keep(uuid, row.host)
     if migration := instances.unconfirmed_migration(uuid):
         migrations.set_status(migration.uuid, "error")
     claims.free(uuid)
-    deferred_calls.discard(uuid)
+    deferred_calls.discard(uuid, except_method="delete" if was_deleted else "")
     StartPermissionRow.delete().where(StartPermissionRow.instance_uuid == uuid).execute()
     ShelvedFirmwareRow.drop(uuid)
     if row.shelved_image_id:  # It stays as an ordinary snapshot, which its owner can delete.

@@ -72,9 +72,14 @@ class FakeVolumeDriver(VolumeDriver):
         (self._folder / volume_id).unlink(missing_ok=True)
 
     def extend(self, volume: Volume) -> None:
-        self._take(volume.size_gb - self.volumes[volume.id].size_gb)
-        self.volumes[volume.id].size_gb = volume.size_gb
-        self._keep(volume.id)
+        found = self.volumes[volume.id]
+        self._take(volume.size_gb - found.size_gb)
+        before_gb, found.size_gb = found.size_gb, volume.size_gb
+        try:
+            self._keep(volume.id)
+        except OSError:
+            found.size_gb = before_gb
+            raise
 
     def snapshot(self, volume_id: str, snapshot_id: str) -> None:
         self.volumes[volume_id].snapshots.add(snapshot_id)
