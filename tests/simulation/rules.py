@@ -83,7 +83,7 @@ class Rules:
         self._lab, self._cloud, self._sql = lab, lab.cloud, lab.cloud.sql
         self._began = {}  # Each server has its latest operation, and its state and host before it.
         self._copies = {}  # Each plan and target have the IDs of their good copies, oldest first.
-        self._volumes, self._verified = set(), set()
+        self._created_at, self._volumes, self._verified = {}, set(), set()
         self._cloud.conductor.before_step.append(self._note_state)
         self._cloud.conductor.after_run += [self._verify_end, self._verify_addresses, self._verify_plans]
         self._cloud.on_rollback.append(self._forget)
@@ -147,16 +147,17 @@ class Rules:
         if self._cloud.is_rolling_back:
             return
         current = {}
-        for plan, target, copy, _ in self._sql(_PLAN_COPIES):
+        for plan, target, copy, created_at in self._sql(_PLAN_COPIES):
+            self._created_at[copy] = created_at
             current.setdefault((plan, target), []).append(copy)
         self._volumes |= {id for (id,) in self._sql("SELECT id FROM volume WHERE project_id <> 'migration'")}
         for key in {**self._copies, **current}:
             good, known = current.get(key, []), self._copies.get(key, [])
             ordered = [*known, *(one for one in good if one not in known)]
             for copy in (one for one in known if one not in good):
-                # A wrong clock changes the order, and so does the drift between two controllers.
-                first = 0 if self._cloud.had_wrong_clock or "promote" in self._cloud.causes else ordered.index(copy)
-                newer = [one for one in ordered[first:] if one in good]
+                # A clock that is wrong, or that a restart corrects after its drift, changes the order of the dates.
+                later = ordered[0 if self._cloud.had_wrong_clock else ordered.index(copy) :]
+                newer = [one for one in good if one in later or self._created_at[one] > self._created_at[copy]]
                 rotation = self._sql("SELECT rotation FROM backup_plan WHERE id = ?", key[0])
                 if rotation and len(newer) < rotation[0][0] and self._sql(_IS_IN_USE, key[1], key[1]):
                     KERNEL.fail(f"plan {key[0]} has deleted {copy} of {key[1]}, and has only the newer copies {newer}")
