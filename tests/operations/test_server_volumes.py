@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import os
 from functools import partial
+from uuid import uuid4
 
 import pytest
+from msgspec.structs import replace
 
+from nova0.controller.volume.scheduler import pools
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportRow, VolumeRow
 from nova0.objects.errors import InstanceNotFound, VolumeError
 from nova0.objects.metadata import openstack_meta_data
@@ -256,6 +259,34 @@ def test_a_silent_keeper_owes_the_close_and_nobody_gets_the_volume_before_it(wor
     world.heal()
     world.compare()
     assert world.exports() == []
+
+
+@pytest.mark.parametrize("kind", ["SOFT", "HARD"])
+def test_a_reboot_is_refused_while_the_host_of_a_volume_is_down(world, kind):
+    volume, keeper, server, (host, _) = apart(world)
+    world.crash(keeper, returns=False)
+    wait_until(lambda: world.conductor.controller.liveness.is_down(keeper))
+    world.refused(server, "reboot", {"type": kind}, 409, f"the host of volume {volume} is unreachable")
+    assert world.guests(host)[server]["boots"] == 1
+    world.heal()
+    assert world.do(server, "reboot", {"type": kind})["status"] == "ACTIVE"
+
+
+@pytest.mark.parametrize("reason", ["fenced", "shared pool"])
+def test_a_reboot_is_not_refused_for_a_volume_host_that_is_lost_or_serves_no_data(world, monkeypatch, reason):
+    _, keeper, server, _ = apart(world)
+    world.crash(keeper, returns=False)
+    wait_until(lambda: world.conductor.controller.liveness.is_down(keeper))
+    if reason == "fenced":
+        world.fence(keeper)
+    else:
+        checked = pools._checked
+        monkeypatch.setattr(
+            pools, "_checked", lambda found: [replace(one, shared=str(uuid4())) for one in checked(found)]
+        )
+    assert world.do(server, "reboot", {"type": "SOFT"})["status"] == "ACTIVE"
+    world.heal()
+    world.fence(keeper, False)
 
 
 def test_a_connector_that_is_gone_is_made_again_and_its_guest_goes_on(world):

@@ -93,11 +93,8 @@ class Replacement(StagedOperation[ReplacementStateT]):
     def check_volume_hosts(self) -> None:
         """Raise Failed while the server is unchanged if the new guest could not start without the host of a volume."""
         is_down = self.context.liveness.is_down
-        if self.runs and (volume_id := self.context.store.read(lambda: exports.unreachable(self.uuid, is_down))):
-            raise Failed(
-                f"the host of volume {volume_id} is unreachable, so the server could not start; the server is "
-                "unchanged: try again when that host is up"
-            )
+        if self.runs and (refusal := self.context.store.read(lambda: exports.start_obstacle(self.uuid, is_down))):
+            raise Failed(refusal)
 
     def check_image(self) -> Done:
         """Before `begin`, and before the request is answered: another image must pass the scheduler's filters."""

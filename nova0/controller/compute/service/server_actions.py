@@ -18,10 +18,12 @@ from nova0.controller.compute.operations.unshelve import UnshelveOptions
 from nova0.controller.conductor import kinds
 from nova0.controller.context import RequestContext
 from nova0.controller.db.operation_tables import OperationRow
-from nova0.controller.errors import ApiError
+from nova0.controller.errors import ApiError, Conflict
 from nova0.controller.hooks import Hook
+from nova0.controller.hosts.liveness import GONE
 from nova0.controller.network import facade as networks
 from nova0.controller.servers import instances, server_actions
+from nova0.controller.volume.servers import exports
 from nova0.objects.states import VmState
 
 # It returns None if the server is to be unshelved at its present site.
@@ -98,7 +100,18 @@ def trigger_crash_dump(caller: Caller, server_id: str) -> OperationRow:
 
 @service_call(f"{_ACTION} reboot", needs="member", resource="server")
 def reboot(caller: Caller, server_id: str, *, hard: bool = False) -> OperationRow:
-    return _begin(caller, "reboot", server_id, {"type": "HARD" if hard else "SOFT"})
+    """Begin a reboot. Raise Conflict if the guest could not start again because the host of a volume is down."""
+    down = {one.host for one in caller.services.hosts.all() if one.status in GONE}
+
+    def begin() -> OperationRow:
+        operation = server_actions.begin("reboot", server_id, caller.context, {"type": "HARD" if hard else "SOFT"})
+        assert operation is not None
+        # This check comes last, so that a lock or a wrong state is reported first. It rolls the transaction back.
+        if down and (refusal := exports.start_obstacle(operation.subject, down.__contains__, is_connected=True)):
+            raise Conflict(f"Cannot 'reboot' instance {operation.subject}: {refusal}.")
+        return operation
+
+    return caller.store.write(begin)
 
 
 @service_call(f"{_ACTION} changePassword", needs="member", resource="server")

@@ -19,6 +19,7 @@ from nova0.controller.hosts import deferred_calls, retry
 from nova0.controller.volume.encryption import keys, wrapping
 from nova0.controller.volume.migration import holds
 from nova0.controller.volume.orders import newer, on_the_wire
+from nova0.controller.volume.scheduler import pools
 from nova0.controller.volume.servers import lun_sessions
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportRow, VolumeRow
 from nova0.mesh.bus import Bus
@@ -65,13 +66,26 @@ def _wrapped_key(volume_id: str) -> str | None:
     return keys.wrapped(row.key_id) if row and row.key_id else None
 
 
-def unreachable(uuid: str, is_down: IsDown) -> str | None:
-    """Return the ID of a volume of this server whose host is down. A fenced host is lost, and does not count."""
+def start_obstacle(uuid: str, is_down: IsDown, *, is_connected: bool = False) -> str | None:
+    """Return a refusal if the server could not start because the host of one of its volumes is down.
+
+    A fenced host is lost, and does not count. If the guest `is_connected` to its volumes already, neither does the host
+    of a Ceph or iSCSI volume, because the data does not pass through it.
+    """
     for attachment in VolumeAttachmentRow.where("server_id = ?", uuid):
-        host = HostRow.one("host", VolumeRow.known("id", attachment.volume_id).host or "")
-        if host and not host.forced_down and is_down(host.host):
-            return attachment.volume_id
+        volume = VolumeRow.known("id", attachment.volume_id)
+        host = HostRow.one("host", volume.host or "")
+        if host and not host.forced_down and is_down(host.host) and not (is_connected and _is_in_shared_pool(volume)):
+            return (
+                f"the host of volume {volume.id} is unreachable, so the server could not start; the server is "
+                "unchanged: try again when that host is up"
+            )
     return None
+
+
+def _is_in_shared_pool(volume: VolumeRow) -> bool:
+    shared = {(one.host, one.pool.backend) for one in pools.everything(lambda _: True) if one.pool.shared}
+    return (volume.host, volume.backend) in shared
 
 
 def _grant(host: str, uuid: str, attachment_id: str) -> tuple[str, str]:
