@@ -13,6 +13,7 @@ from nova0.cli.output import Progress
 from nova0.controller.hosts import retry
 from nova0.controller.recovery import inventory, missing
 from nova0.controller.volume import attachments
+from nova0.controller.volume.scheduler import pools
 from nova0.controller.volume.tables import VolumeAttachmentRow
 from nova0.host.backup import captures, sources
 from nova0.mesh.errors import MeshError
@@ -24,7 +25,7 @@ from tests.operations.recovery import client, differences, set_doubt
 from tests.operations.test_boot_from_volume import backed, volumes_of
 from tests.operations.test_crash_matrix import VICTIMS
 from tests.operations.test_firmware import MODERN, tpm_of, write_state
-from tests.operations.test_server_volumes import attach
+from tests.operations.test_server_volumes import attach, cinder
 from tests.operations.world import CONTROLLER, HOSTS
 from tests.waiting import wait_until
 
@@ -75,6 +76,28 @@ def test_a_deleted_server_returns_with_its_identity_and_only_its_lost_volume(wor
     assert [world.show(server)[key] for key in keys] == [before[key] for key in keys]
     assert sorted(volumes_of(world, server)) == sorted([lost, kept])
     assert world.volume(lost)["metadata"]["k"] == "v" and world.show(bystander) == other
+
+
+def test_a_volume_whose_creation_found_no_pool_is_left_out_with_a_note(world, repository):
+    kind = {"name": "nowhere", "extra_specs": {"vendor_name": "none"}}
+    assert cinder(world, "POST", "/types", {"volume_type": kind}).ok
+    assert cinder(world, "POST", "/volumes", {"volume": {"size": 1, "name": "failed", "volume_type": "nowhere"}}).ok
+    world.wait_idle()
+    (backup := saving.Backup(client(world), repository, Progress(quiet=True))).save_disks()
+    assert (backup.manifest.failed, backup.manifest.volumes) == ({}, {})
+    assert backup.notes == ["volume failed is left out, because its creation has failed and it has no data"]
+
+
+def test_a_lost_volume_whose_restore_found_no_pool_still_fails_the_backup(world, repository):
+    volume = world.new_volume()
+    back_up(world, repository)
+    cinder(world, "DELETE", f"/volumes/{volume}")
+    world.wait_idle()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(pools, "everything", lambda _: [])
+        run = restoring.DiskRestore(client(world), repository, world.controller_dir, Progress(quiet=True))
+        run.one(None, "volume", volume)
+    assert "is not assigned to a pool" in back_up(world, repository).failed[volume]
 
 
 def test_a_restored_server_and_its_volume_get_their_plans_back(world, repository):

@@ -157,8 +157,8 @@ def _run(demo, plan):
 def _back_up(cloud, *words):
     """Run a command that must save everything but the fixture's volume in the state `error`, and return its result."""
     result = json.loads(cloud.run("lab1", *words, "--json").stdout)
-    [failure] = result.get("failed") or result["errors"]
-    assert "is not assigned to a pool" in failure
+    assert not result.get("failed") and not result.get("errors")
+    assert sum("its creation has failed" in note for note in result["notes"]) == 1
     return result
 
 

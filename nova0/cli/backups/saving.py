@@ -24,7 +24,7 @@ from nova0.controller.recovery import archive
 from nova0.mesh.errors import MeshError
 from nova0.objects.backup import BACKUP_PROPERTY, ROOT_DEVICE, Bitmaps, Item, SavedServer, SavedVolume, is_excluded
 from nova0.objects.devices import FirmwareState
-from nova0.objects.errors import CaptureInterrupted, NotSupported, Stale
+from nova0.objects.errors import CaptureInterrupted, NotSupported, RecoveryRefused, Stale
 from nova0.system import atomic_file
 
 RETRY_DELAYS_S = (0, 5, 30)
@@ -142,6 +142,9 @@ class Backup:
                 elif saved := self._client.ask("capture.volume", SavedVolume | None, id=item.id):
                     self._save_volume(item, saved, captures)
         except (MeshError, Failure) as error:
+            if isinstance(error, RecoveryRefused) and error.data.get("has_no_data") and item.kind == "volume":
+                self.notes.append(f"{title(item)} is left out, because its creation has failed and it has no data")
+                return True
             self.manifest.failed[item.id] = f"{title(item)}: {error}"
             if isinstance(error, NotSupported) and item.kind == "server":
                 self.manifest.failed[item.id] += f" (the server property {BACKUP_PROPERTY}=false excludes it)"

@@ -90,6 +90,8 @@ def _volume(id: str) -> SavedVolume | None:
         return None
     if running := work.under_way(id):
         raise CaptureInterrupted(f"the operation {running[0].kind} is in progress")
+    if not row.host and row.status == "error" and not row.name_id:  # A failed restore of lost data leaves a `name_id`.
+        raise RecoveryRefused(f"volume {id} has no data, because its creation has failed: delete it", has_no_data=True)
     if not row.host:
         raise RecoveryRefused(f"volume {id} is not assigned to a pool: restore or delete it")
     return SavedVolume(
