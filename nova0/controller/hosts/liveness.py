@@ -42,7 +42,8 @@ class HostLiveness:
 
     def all(self) -> list[HostStatus]:
         """One entry per host that was ever known, the best of its compute nodes. Who is shown as up here is
-        `alive` from then on: a client that has seen it come may boot on it at once."""
+        `alive` from then on: a client that has seen it come may boot on it at once. Likewise, a host that is shown as
+        down is no longer `alive`, even if the mesh has not announced that because the host is flapping."""
         best: dict[str, Member] = {}
         for member in self._bus.members():
             if ComputeAPI.topic in member.topics:
@@ -51,6 +52,9 @@ class HostLiveness:
                     best[member.host] = member
         if come := {host for host, member in best.items() if member.status in _ALIVE} - self._alive:
             self._alive |= come
+            self.changes += 1
+        if gone := {host for host, member in best.items() if member.status in GONE} & self._alive:
+            self._alive -= gone
             self.changes += 1
         is_sure = time.monotonic() >= self._doubts_until
         return [
