@@ -184,7 +184,7 @@ def test_messages_are_a_projects_own_name_no_host_and_are_bounded(cloud, admin, 
     for text in ("first", "second", "box1: full"):
         cloud.store.write(lambda text=text: messages.record(VolumeRow.known("id", volume), "extend", text))
     shown = one("GET", "/messages")["messages"]
-    assert [each["user_message"] for each in shown] == ["extend: (a host): full", "extend: second"]
+    assert [each["user_message"] for each in shown] == ["extend: full", "extend: second"]
     one("DELETE", f"/messages/{shown[0]['id']}", status=204)
 
 

@@ -25,6 +25,7 @@ _CAPACITY = re.compile(
     r"|, \(a host\) (?:allows|gives) [0-9]+ to [0-9]+ in steps of [0-9]+"  # Older stored faults say "gives".
     r"|: \S+ vCPUs, \S+ MiB and \S+ GiB are free"
 )
+_PREFIX = re.compile(r"(?:^|(?<=: ))\(a host\): ")  # A host begins its error messages with its name.
 
 
 def remember(machine: str) -> None:
@@ -40,7 +41,8 @@ def machine_names() -> set[str]:
 def redact(text: str, names: set[str]) -> str:
     """Return the text without these names and without the scheduler's remarks on those hosts' capacity."""
     text = _RATIOS.sub(lambda found: f"`nova0 host ratios HOST{re.sub(' [0-9][^ ]*', ' RATIO', found[1])}`", text)
-    return _CAPACITY.sub("", _WORD.sub(lambda word: "(a host)" if word[0] in names else word[0], text))
+    text = _CAPACITY.sub("", _WORD.sub(lambda word: "(a host)" if word[0] in names else word[0], text))
+    return _PREFIX.sub("", text)
 
 
 def for_caller(context: RequestContext, text: str) -> str:

@@ -19,3 +19,15 @@ from nova0.controller.hosts import privacy
 )
 def test_capacity_is_removed(message, redacted):
     assert privacy.redact(message, {"lab1"}) == redacted
+
+
+@pytest.mark.parametrize(
+    ("message", "redacted"),
+    [
+        ("lab1: the guest did not stop", "the guest did not stop"),
+        ("resize failed at start: lab1: the disk is full", "resize failed at start: the disk is full"),
+        ("cannot connect to lab1: timed out", "cannot connect to (a host): timed out"),
+    ],
+)
+def test_a_host_name_that_only_prefixes_a_message_leaves_no_placeholder(message, redacted):
+    assert privacy.redact(message, {"lab1"}) == redacted
