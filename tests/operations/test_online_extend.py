@@ -61,6 +61,7 @@ def test_a_failure_is_reported_and_a_host_of_an_older_release_is_refused(world, 
     extend(world, volume, 2)
     assert (world.rested(server)["status"], world.volume(volume)["size"]) == ("ACTIVE", 2)
     assert events(world, server)[0][2] == "Error" and "after a hard reboot" in messages(world, volume)
+    assert f"`nova0 restart --hard {server}`" in messages(world, volume)
     monkeypatch.setattr(growth, "SERVICE_VERSION", 999)
     refused = extend(world, volume, 3)
     assert refused.status_code == 409 and "needs an upgrade of nova0 to extend it online: stop server" in refused.text

@@ -50,7 +50,8 @@ class ExtendVolume(ServerOperation[ExtendVolumeState]):
             if host and is_silent:
                 deferred_calls.enqueue(host).extend_volume(self.uuid, self.state.attachment_id, self.state.size_gb)
             if volume := VolumeRow.one("id", self.state.volume_id):
-                when = "when its host is reachable again" if is_silent else "after a hard reboot"
+                reboot = f"after a hard reboot: run `nova0 restart --hard {self.uuid}`"
+                when = "when its host is reachable again" if is_silent else reboot
                 text = (
                     f"The volume was extended to {self.state.size_gb} GiB, but server {self.uuid} will see the new "
                     f"size only {when}."
