@@ -3,8 +3,10 @@
 import argparse
 import os
 import posix
+import re
 import resource
 import shutil
+import signal
 import sys
 import tempfile
 import traceback
@@ -14,7 +16,15 @@ from itertools import groupby
 from pathlib import Path
 
 TOP = Path(__file__).parents[2]
-_open, _write, _exit = open, os.write, os._exit  # The simulation replaces these.
+_open, _write, _exit, _signal = open, os.write, os._exit, signal.signal  # The simulation replaces these.
+
+
+def shard(text: str) -> tuple[int, int]:
+    """Return the number of a part and the count of all parts."""
+    found = re.fullmatch(r"([0-9]+)/([0-9]+)", text)
+    if not found or not 1 <= int(found[1]) <= int(found[2]):
+        raise argparse.ArgumentTypeError(f"expected N/M with N between 1 and M, such as 2/8, but got {text!r}")
+    return int(found[1]), int(found[2])
 
 
 def parse():
@@ -23,11 +33,14 @@ def parse():
     parser.add_argument("--real", action="store_true", help="use real guests instead of the simulated drivers")
     parser.add_argument("--pairwise", action="store_true", help="only the cells that cover every pair of values")
     parser.add_argument("--release", metavar="COMMIT", help="with --real: test this release of tests/upgrade")
-    parser.add_argument("--shard", default="1/1", metavar="N/M", help="only the Nth of M parts")
+    parser.add_argument("--shard", type=shard, default="1/1", metavar="N/M", help="only the Nth of M parts")
     parser.add_argument("--results", type=Path, metavar="FILE", help="default: build/matrix/TIER.jsonl")
     parser.add_argument("--resume", action="store_true", help="skip the cells that have passed according to FILE")
     parser.add_argument("--list", action="store_true", help="print the cells instead of running them")
-    return parser.parse_args()
+    args = parser.parse_args()
+    if args.release is not None and not args.real:
+        parser.error("--release needs --real, because the simulation runs only the code of this checkout")
+    return args
 
 
 def choose(args):
@@ -35,7 +48,7 @@ def choose(args):
 
     chosen = cells.pairwise() if args.pairwise else cells.every()
     chosen = [cell for cell in chosen if any(fnmatchcase(str(cell), one) for one in args.patterns or "*")]
-    number, count = map(int, args.shard.split("/"))
+    number, count = args.shard
     return chosen[len(chosen) * (number - 1) // count : len(chosen) * number // count]
 
 
@@ -53,6 +66,7 @@ def simulate(cells, results):
     root = Path(tempfile.mkdtemp(prefix="nova0-matrix-", dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None))
     if not (pid := posix.fork()):
         try:
+            _signal(signal.SIGINT, signal.SIG_DFL)  # A simulated process would catch KeyboardInterrupt.
             setup.run(root, 1, lambda: runner.run(SimulatedCloud(), cells, results, cpu_s))
         except BaseException:
             _write(2, traceback.format_exc().encode())
@@ -62,6 +76,10 @@ def simulate(cells, results):
             _exit(0)
     try:
         posix.waitpid(pid, 0)
+    except KeyboardInterrupt:
+        posix.kill(pid, signal.SIGKILL)
+        posix.waitpid(pid, 0)
+        raise
     finally:
         shutil.rmtree(root)
 
@@ -104,4 +122,8 @@ def main():
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    try:
+        sys.exit(main())
+    except KeyboardInterrupt:
+        _write(2, b"matrix: interrupted; --resume continues the run\n")
+        sys.exit(130)

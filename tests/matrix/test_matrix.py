@@ -1,8 +1,11 @@
 """Runs the matrix, which needs an interpreter of its own."""
 
 import hashlib
+import os
 import random
+import signal
 import subprocess
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -46,6 +49,31 @@ def test_the_simulated_cells_of_this_commit_pass(tmp_path):
 
 def test_the_bugs_that_the_matrix_has_found_stay_fixed(tmp_path):
     assert f"{len(REGRESSIONS)} cells: " in matrix(tmp_path, *REGRESSIONS)
+
+
+@pytest.mark.parametrize(
+    ("words", "error"),
+    [
+        (("--release", "193e7305"), "--release needs --real"),
+        *((("--shard", shard), "--shard: expected N/M") for shard in ("x", "1", "0/2", "3/2", "1/0")),
+    ],
+)
+def test_wrong_options_are_refused_by_name(words, error):
+    done = subprocess.run([TOP / "scripts/matrix", "--list", *words], capture_output=True, text=True, check=False)
+    assert done.returncode == 2 and error in done.stderr and "Traceback" not in done.stderr
+
+
+@pytest.mark.parametrize("send", [os.killpg, os.kill])
+def test_an_interrupted_run_ends_quietly(tmp_path, send):
+    command = [TOP / "scripts/matrix", "--results", tmp_path / "results.jsonl", "oci/bare/running/*"]
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
+    restore_sigint = partial(signal.signal, signal.SIGINT, signal.SIG_DFL)  # A background job ignores the signal.
+    with subprocess.Popen(command, start_new_session=True, preexec_fn=restore_sigint, **pipes) as process:
+        process.stdout.readline()
+        send(process.pid, signal.SIGINT)
+        output, errors = process.communicate(timeout=30)
+    assert (process.returncode, errors) == (130, "matrix: interrupted; --resume continues the run\n")
+    assert "FAILED" not in output and "force-delete" not in output
 
 
 @pytest.mark.root
