@@ -70,6 +70,10 @@ class Cloud(ABC):
         """Return the hosts on which a guest of this server runs or is paused."""
 
     @abstractmethod
+    def boot_marks(self) -> set[object]:
+        """Return values that identify the current boot of the guest of `web`. None of them outlasts that boot."""
+
+    @abstractmethod
     def set_link(self, host, is_up):
         """Connect a host to the network, or disconnect it."""
 

@@ -8,6 +8,7 @@ from nova0.objects.capabilities import Operation as Feature
 ROOT, VOLUME, SHARE, SNAPSHOT = "root", "volume", "share", "snapshot"
 MIRRORS = "mirrors"  # This feature is not declared. It follows from the driver's kind of volume.
 SERVER = "/v2.1/servers/{id}"
+_OFF = ("SHUTOFF", "SUSPENDED", "SHELVED", "SHELVED_OFFLOADED", "SOFT_DELETED", "DELETED")
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)
@@ -28,6 +29,11 @@ class Step:
     needs_boot: bool = False  # The step waits until a running virtual machine has booted. README.md gives the reasons.
     may_fail_to_start: bool = False  # The step may have its effect, and report that the server has not started.
     may_keep: str = ""  # This key of `Cloud.facts` may differ after a refusal. README.md gives the reasons.
+
+    @property
+    def stops_guest(self) -> bool:
+        """Return whether the purpose of the step is that the guest does not run afterwards."""
+        return self.status in _OFF or self.words[:1] == ("stop",)
 
     def __str__(self):
         return f"nova0 {shlex.join(self.words)}" if self.words else " ".join(map(str, self.request or ()))

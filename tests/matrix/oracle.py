@@ -95,8 +95,10 @@ class Trial:
                 self.cloud.wait_for_boot()
             before = self.patiently(self.cloud.facts)
             was_in_state = self.is_in_state
+            marks = self.cloud.boot_marks() if was_in_state and self.state.is_host_down else set()
             refusal, after = self.patiently(
-                lambda step=attempt: (" ".join(self.attempt(step).split()), self.cloud.facts())
+                lambda step=attempt: (" ".join(self.attempt(step).split()), self.cloud.facts()),
+                marks=set() if attempt.stops_guest else marks,
             )
             has_waited = was_in_state and not self.is_in_state
             self.story.append(f"{attempt}: {refusal or 'done'}")
@@ -114,6 +116,7 @@ class Trial:
             if has_waited:  # The end of the state may have changed the status.
                 changed.pop("status", None)
             assert not changed, f"it was refused, but has changed {changed}: {refusal}"
+            assert not self.has_ended(marks), f"it was refused, but has taken down the running guest: {refusal}"
             self.check_status()
             if (not self.kind.supports(step.needs) and UNSUPPORTED.search(refusal)) or "is simulated" in refusal:
                 self.outcome = "unsupported"
@@ -127,8 +130,11 @@ class Trial:
         self.check_effect(step, before, after)
         return self.check_status()
 
-    def patiently(self, function):
-        """Return the result of a function, and end the state if the function waits for that."""
+    def patiently(self, function, marks=()):
+        """Return the result of a function, and end the state if the function waits for that.
+
+        The boot that `marks` identifies must not end while the function waits.
+        """
         if not (self.is_in_state and self.state.may_delay):
             return function()
         running = gevent.spawn(function)
@@ -136,10 +142,18 @@ class Trial:
             if not gevent.wait([running], PATIENCE_S):
                 self.story.append("it waits")
                 self.outcome = "waits"
+                is_taken_down = self.has_ended(marks)
                 self.end_state()
+                if is_taken_down:
+                    running.join()  # The next cell needs an idle server.
+                    raise AssertionError("it has taken down the running guest, and then waited for a host that is down")
             return running.get()
         finally:
             running.kill()
+
+    def has_ended(self, marks) -> bool:
+        """Return whether the boot that these marks identify has ended. The server's status would show that later."""
+        return bool(marks) and marks.isdisjoint(self.cloud.boot_marks())
 
     def attempt(self, step):
         """Return the text of the step's refusal or failure, or an empty string if it has succeeded."""

@@ -158,12 +158,23 @@ class RealCloud(Cloud):
         if self.kind.driver == "libvirt" and self.server()["status"] == "ACTIVE":
             self.shell(self.id, "true")
 
-    def kill_guest(self):
+    def _guest_pids(self) -> set[int]:
         if self.kind.driver == "libvirt":
-            pids = list(self._processes(self.id))
-        else:
-            files = Path("/sys/fs/cgroup").glob(f"**/lxc.payload.{self.id}*/cgroup.procs")
-            pids = {int(pid) for file in files for pid in file.read_text().split()}
+            return set(self._processes(self.id))
+        files = Path("/sys/fs/cgroup").glob(f"**/lxc.payload.{self.id}*/cgroup.procs")
+        return {int(pid) for file in files for pid in file.read_text().split()}
+
+    def boot_marks(self) -> set[object]:
+        """Return the guest's processes. One that was killed has no command line while its exit waits for a disk."""
+        alive: set[object] = set()
+        for pid in self._guest_pids():
+            with suppress(OSError):
+                if Path(f"/proc/{pid}/cmdline").read_bytes():
+                    alive.add(pid)
+        return alive
+
+    def kill_guest(self):
+        pids = self._guest_pids()
         assert pids or self.kind.is_application, "the guest has no process"  # A program may be between two starts.
         for pid in pids:
             with suppress(ProcessLookupError):

@@ -66,6 +66,9 @@ class SimulatedCloud(Cloud):
     def hosts_running(self, server):
         return {one.host for one in self._drivers_running(server)}
 
+    def boot_marks(self) -> set[object]:
+        return {(one.host, one._all[self.id].boots) for one in self._drivers_running(self.id)}
+
     def _places(self, server):
         """Return the driver of a running guest, its root disk, its volume and its share."""
         [driver] = self._drivers_running(server)

@@ -104,6 +104,17 @@ class Containers(Machines):
         crashes = b"CRASH" in base64.b64decode(instance.user_data or "") and instance.image.name != "repaired"
         (self._crashing.add if crashes else self._crashing.discard)(instance.uuid)
 
+    def start(self, uuid: str) -> None:
+        """Wait for the host of each volume, as the mount of a real volume does."""
+        links = {frozenset((self.host, exported(one)[0].machine.host)) for one in self._guest(uuid).volumes}
+        while links & KERNEL.partitions:
+            gevent.sleep(1)
+        super().start(uuid)
+
+    def reset(self, uuid: str) -> None:
+        self.cut_power(uuid)
+        self.start(uuid)
+
     def tend(self):
         for uuid, guest in list(self._all.items()):
             if guest.reason == fake.NO_SPACE and not KERNEL.computer(self.host).is_full:

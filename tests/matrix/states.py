@@ -14,6 +14,7 @@ class State:
     is_fault = False  # A health issue and an alert must report the state.
     may_be_reported = False  # They may report it, although it is no fault of the cloud.
     may_delay = False  # An operation may wait for the end of the state instead of being refused.
+    is_host_down = False  # An operation that waits for the end of the state must leave the guest running meanwhile.
     needs_running_guest = False  # The state can begin only while the guest runs.
     needs_equipment = False
 
@@ -104,7 +105,7 @@ class FullHost(State):
 
 class VolumeHostDown(State):
     named = r"(lab3|host|pool)\b.{0,60}\b(down|unreachable|not (respond|answer|up|reachable))"
-    is_fault = may_delay = needs_equipment = True
+    is_fault = may_delay = is_host_down = needs_equipment = True
 
     def begin(self):
         self.cloud.cut_off("lab3")

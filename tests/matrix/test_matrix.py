@@ -21,6 +21,8 @@ REGRESSIONS = {
     "oci/equipped/running/extend-volume": "the command failed although the volume had grown",
     "oci/equipped/running/cold-migrate": "the advice had placeholders for the share and the server",
     "oci/equipped/volume-host-down/set": "a restart left the server in ERROR instead of being refused",
+    "oci/equipped/volume-host-down/restart": "the container was stopped, and could not start again",
+    "oci/equipped/volume-host-down/hard-restart": "the container was killed, and could not start again",
     "oci/equipped/volume-host-down/rebuild": "the disk was erased, and the server could not start",
     "oci/equipped/volume-host-down/snapshot": "the refusal had no cause, and a volume snapshot stayed for ever",
     "oci/equipped/volume-host-down/drain": "the advice was to move a volume to the drained host",
