@@ -38,10 +38,11 @@ class Fixture:
         self.wanted, cloud.kind_name = (kind, volume_host), kind
         cloud.delete_all_but({})
         cloud.create_server(volume_host)
-        self.data = cloud.write(cloud.id, (ROOT, VOLUME, SHARE) if volume_host else (ROOT,))
-        if volume_host:
+        if volume_host:  # The snapshot has other data than the server, so that neither can pass for the other.
+            self.in_snapshot = cloud.write(cloud.id, (ROOT, VOLUME))
             cloud.must("snapshot", "create", "web", "base", "--volumes")
-        self.facts, self.in_snapshot = cloud.facts(), self.data[ROOT]
+        self.data = cloud.write(cloud.id, (ROOT, VOLUME, SHARE) if volume_host else (ROOT,))
+        self.facts = cloud.facts()
 
 
 class Trial:
@@ -311,12 +312,20 @@ class Trial:
         cloud, fixture = self.cloud, self.fixture
         fixture.data = cloud.write(cloud.id, self.places())
         facts = cloud.facts()
-        if SNAPSHOT in self.equipment and facts["host"] != HOME:
-            cloud.must("snapshot", "restore", "web", "base", "--no-volumes", "--yes")
-            self.compare("the snapshot", cloud.id, {ROOT: fixture.in_snapshot})
+        if SNAPSHOT in self.equipment:
+            self.check_snapshot(facts)
         is_in_use = {name: one for name, one in facts["volumes"].items() if one[0] == "in-use" and name == "spare"}
         cloud.delete_all_but(fixture.facts | {"servers": {cloud.id}, "volumes": fixture.facts["volumes"] | is_in_use})
         return cloud.facts() == fixture.facts
+
+    def check_snapshot(self, facts) -> None:
+        """Restore the fixture's snapshot and verify its data, if the server or its volume has moved to another host."""
+        cloud, fixture = self.cloud, self.fixture
+        has_volume_moved = facts["volumes"]["data"][2] != fixture.facts["volumes"]["data"][2]
+        if has_volume_moved or facts["host"] != HOME:
+            places, options = ((ROOT, VOLUME), ()) if has_volume_moved else ((ROOT,), ("--no-volumes",))
+            cloud.must("snapshot", "restore", "web", "base", *options, "--yes")
+            self.compare("the snapshot", cloud.id, {one: fixture.in_snapshot[one] for one in places})
 
     def check_reports(self):
         cloud = self.cloud
