@@ -87,9 +87,10 @@ def simulate(cells, results):
 def main():
     args = parse()
     if args.real:
-        from gevent import monkey
+        from gevent import get_hub, monkey
 
         monkey.patch_all()
+        get_hub().NOT_ERROR += (KeyboardInterrupt,)  # gevent would print it before raising it here.
     else:
         from tests.simulation.system import setup
 
