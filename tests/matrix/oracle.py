@@ -38,10 +38,11 @@ class Fixture:
         self.wanted, cloud.kind_name = (kind, volume_host), kind
         cloud.delete_all_but({})
         cloud.create_server(volume_host)
-        self.data = cloud.write(cloud.id, (ROOT, VOLUME, SHARE) if volume_host else (ROOT,))
-        if volume_host:
+        if volume_host:  # The snapshot has other data than the server, so that neither can pass for the other.
+            self.in_snapshot = cloud.write(cloud.id, (ROOT, VOLUME))
             cloud.must("snapshot", "create", "web", "base", "--volumes")
-        self.facts, self.in_snapshot = cloud.facts(), self.data[ROOT]
+        self.data = cloud.write(cloud.id, (ROOT, VOLUME, SHARE) if volume_host else (ROOT,))
+        self.facts = cloud.facts()
 
 
 class Trial:
@@ -95,8 +96,10 @@ class Trial:
                 self.cloud.wait_for_boot()
             before = self.patiently(self.cloud.facts)
             was_in_state = self.is_in_state
+            marks = self.cloud.boot_marks() if was_in_state and self.state.is_host_down else set()
             refusal, after = self.patiently(
-                lambda step=attempt: (" ".join(self.attempt(step).split()), self.cloud.facts())
+                lambda step=attempt: (" ".join(self.attempt(step).split()), self.cloud.facts()),
+                marks=set() if attempt.stops_guest else marks,
             )
             has_waited = was_in_state and not self.is_in_state
             self.story.append(f"{attempt}: {refusal or 'done'}")
@@ -114,6 +117,7 @@ class Trial:
             if has_waited:  # The end of the state may have changed the status.
                 changed.pop("status", None)
             assert not changed, f"it was refused, but has changed {changed}: {refusal}"
+            assert not self.has_ended(marks), f"it was refused, but has taken down the running guest: {refusal}"
             self.check_status()
             if (not self.kind.supports(step.needs) and UNSUPPORTED.search(refusal)) or "is simulated" in refusal:
                 self.outcome = "unsupported"
@@ -127,8 +131,11 @@ class Trial:
         self.check_effect(step, before, after)
         return self.check_status()
 
-    def patiently(self, function):
-        """Return the result of a function, and end the state if the function waits for that."""
+    def patiently(self, function, marks=()):
+        """Return the result of a function, and end the state if the function waits for that.
+
+        The boot that `marks` identifies must not end while the function waits.
+        """
         if not (self.is_in_state and self.state.may_delay):
             return function()
         running = gevent.spawn(function)
@@ -136,10 +143,18 @@ class Trial:
             if not gevent.wait([running], PATIENCE_S):
                 self.story.append("it waits")
                 self.outcome = "waits"
+                is_taken_down = self.has_ended(marks)
                 self.end_state()
+                if is_taken_down:
+                    running.join()  # The next cell needs an idle server.
+                    raise AssertionError("it has taken down the running guest, and then waited for a host that is down")
             return running.get()
         finally:
             running.kill()
+
+    def has_ended(self, marks) -> bool:
+        """Return whether the boot that these marks identify has ended. The server's status would show that later."""
+        return bool(marks) and marks.isdisjoint(self.cloud.boot_marks())
 
     def attempt(self, step):
         """Return the text of the step's refusal or failure, or an empty string if it has succeeded."""
@@ -297,12 +312,20 @@ class Trial:
         cloud, fixture = self.cloud, self.fixture
         fixture.data = cloud.write(cloud.id, self.places())
         facts = cloud.facts()
-        if SNAPSHOT in self.equipment and facts["host"] != HOME:
-            cloud.must("snapshot", "restore", "web", "base", "--no-volumes", "--yes")
-            self.compare("the snapshot", cloud.id, {ROOT: fixture.in_snapshot})
+        if SNAPSHOT in self.equipment:
+            self.check_snapshot(facts)
         is_in_use = {name: one for name, one in facts["volumes"].items() if one[0] == "in-use" and name == "spare"}
         cloud.delete_all_but(fixture.facts | {"servers": {cloud.id}, "volumes": fixture.facts["volumes"] | is_in_use})
         return cloud.facts() == fixture.facts
+
+    def check_snapshot(self, facts) -> None:
+        """Restore the fixture's snapshot and verify its data, if the server or its volume has moved to another host."""
+        cloud, fixture = self.cloud, self.fixture
+        has_volume_moved = facts["volumes"]["data"][2] != fixture.facts["volumes"]["data"][2]
+        if has_volume_moved or facts["host"] != HOME:
+            places, options = ((ROOT, VOLUME), ()) if has_volume_moved else ((ROOT,), ("--no-volumes",))
+            cloud.must("snapshot", "restore", "web", "base", *options, "--yes")
+            self.compare("the snapshot", cloud.id, {one: fixture.in_snapshot[one] for one in places})
 
     def check_reports(self):
         cloud = self.cloud
