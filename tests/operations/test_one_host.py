@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from nova0.controller.conductor.operation import Operation
 from nova0.controller.db.image_tables import ImageRow
+from nova0.controller.hosts import deferred_calls
 from nova0.controller.scheduler.policies import policy
 from nova0.host.operations import interfaces
 from nova0.host.virt.fake import FAIL_KEY
@@ -207,6 +208,19 @@ def test_a_soft_delete_waits_its_turn_hides_the_server_and_frees_its_quota(world
     world.refused(server, "restore", None, 403, "Quota exceeded")
     world.do(other, "forceDelete")
     assert world.do(server, "restore")["status"] == "RESCUE"
+
+
+def test_a_soft_deleted_server_whose_guest_has_stayed_suspended_is_stopped(world, option):
+    option("reclaim_instance_interval", 100)
+    server = world.boot(host="lab3")
+    world.do(server, "suspend")
+    world.kill("lab3")
+    CASES["soft-delete"].ask(world, server)
+    assert world.rested(server)["status"] == "SOFT_DELETED"
+    world.store.write(lambda: deferred_calls.discard(server))  # A failed restore overtakes the queued stop.
+    world.heal()
+    checker.settle(world)
+    assert world.guests("lab3")[server]["power"] == 4
 
 
 def test_a_reset_of_its_state_is_no_way_around_a_rescue(world):

@@ -239,6 +239,7 @@ def power_reported(row: InstanceRow, power_state: int, reason: str = "", by_pers
     elif row.vm_state in (VmState.SOFT_DELETED, VmState.SHELVED) and power_state in (
         PowerState.RUNNING,
         PowerState.PAUSED,
+        PowerState.SUSPENDED,
     ):
         deferred_calls.enqueue(str(row.host)).stop(row.uuid, row.generation, 0.0)
     elif row.vm_state in (VmState.ACTIVE, VmState.PAUSED) and power_state == PowerState.SUSPENDED:
