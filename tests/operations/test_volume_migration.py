@@ -345,6 +345,21 @@ def test_no_person_at_its_host_starts_a_guest_again_before_the_swap_is_decided(w
     assert world.rested(server)["status"] == "ACTIVE" and in_guest(world, server) == [new]
 
 
+def test_a_guest_is_not_suspended_before_its_host_has_ended_a_swap(world, option):
+    old, _, server, _ = apart(world)
+    new = world.new_volume()
+    option("fail", {"unpause": "*"}, "fake")
+    world.swap_volume(server, old, new)
+    world.wait_idle()
+    asked = world.act(server, "suspend")
+    world.wait_idle()
+    assert "paused for a volume swap" in world.outcome(asked)[1]
+    option("fail", {}, "fake")
+    checker.settle(world)
+    world.do(server, "suspend")
+    assert world.do(server, "resume")["status"] == "ACTIVE" and in_guest(world, server) == [new]
+
+
 def test_the_volumes_of_an_evicted_host_in_a_shared_pool_go_to_another_before_it_is_forgotten(world, monkeypatch):
     volume = world.new_volume()
     host, real = one_place(world, volume), pools.everything

@@ -9,7 +9,7 @@ import gevent
 
 from nova0.host.compute import disk_errors
 from nova0.host.guests.guests import OFF, Guests
-from nova0.host.guests.records import checked_uuid
+from nova0.host.guests.records import Record, checked_uuid
 from nova0.host.operations.start import start_with_permission
 from nova0.objects.errors import DriverError
 from nova0.objects.host import GuestInfo
@@ -92,8 +92,7 @@ def unpause(guests: Guests, uuid: str, generation: int) -> GuestInfo:
     """See ComputeAPI.unpause."""
     with guests.work_on(uuid, generation):
         record = guests.record(uuid, generation)
-        if record.mirroring and record.mirroring.paused:
-            raise DriverError(f"{guests.host}: guest {uuid} is paused for a volume swap: wait until the swap ends")
+        _refuse_during_swap(guests, record)
         found = guests.driver.find(uuid)
         guests.driver.unpause(uuid)
         record.arrived_paused = False
@@ -107,6 +106,7 @@ def suspend(guests: Guests, uuid: str, generation: int) -> GuestInfo:
     """See ComputeAPI.suspend."""
     with guests.work_on(uuid, generation):
         record = guests.record(uuid, generation)
+        _refuse_during_swap(guests, record)  # A resume would connect the volumes from before the swap.
         for volume in record.instance.volumes:  # libvirt does not know of a volume's backup job.
             guests.volumes.local.release(volume.attachment_id)
         guests.driver.suspend(uuid)
@@ -139,6 +139,12 @@ def shut_down(guests: Guests, uuid: str, generation: int, shutdown_timeout_s: fl
         guests.driver.shut_down(uuid)
         guests.wait_until_off(uuid, generation, time.monotonic() + min(left_s, ASK_AGAIN_S))
     return True
+
+
+def _refuse_during_swap(guests: Guests, record: Record) -> None:
+    """Raise DriverError if the guest is paused until this host has applied the result of a volume swap."""
+    if record.mirroring and record.mirroring.paused:
+        raise DriverError(f"{guests.host}: guest {record.uuid} is paused for a volume swap: wait until the swap ends")
 
 
 def _state(guests: Guests, uuid: str) -> PowerState:
