@@ -16,6 +16,7 @@ from nova0.cli.backups.repository import block_name
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
 from nova0.controller.data_files import staging
+from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.health import issues
 from nova0.controller.network import server_firewall, server_ports
 from nova0.controller.recovery import copies, copy_rows
@@ -29,7 +30,7 @@ from nova0.objects.errors import DriverError, ImageUnusable, NoSpace, VolumeErro
 from nova0.system import free_space
 from tests.operations import checker
 from tests.operations.client import HOST
-from tests.operations.recovery import client
+from tests.operations.recovery import accept, client, snapshot
 from tests.operations.test_boot_from_volume import backed, volumes_of
 from tests.operations.test_crash_matrix import VICTIMS
 from tests.operations.test_disk_restore import back_up, repository  # noqa: F401 - a fixture
@@ -279,6 +280,26 @@ def test_a_copy_is_removed_without_its_caller_and_after_a_failed_removal(world, 
     copies.sweep(world.store, world.controller_dir)
     world.wait_idle()
     assert everything(world) == before and not staging.directory(world.controller_dir).exists()
+
+
+def test_a_copy_that_is_newer_than_the_database_is_adopted_and_removed(world, backups, console):
+    server = world.boot()
+    attach(world, server, world.new_volume())
+    back_up(world, backups)
+    before, restore = everything(world), snapshot(world)
+    test = gevent.spawn(outcome_of, world, backups, server)
+    copy = watched_copy(world)
+    test.kill()
+    world.kill(CONTROLLER)
+    world.store.write(lambda: OperationRow.delete().execute())
+    restore()
+    world.heal()
+    assert accept(world, adopt=True)[copy].applied
+    for _ in ("server", "volume"):
+        world.wait_idle()
+        copies.sweep(world.store, world.controller_dir)
+    world.wait_idle()
+    assert everything(world) == before and not any(copy in world.guests(host) for host in HOSTS)
 
 
 def test_a_lost_host_is_not_a_result(world, backups, console):

@@ -28,6 +28,7 @@ from nova0.controller.scheduler.hosts import claims
 from nova0.controller.scheduler.request import Request
 from nova0.controller.servers import instances
 from nova0.objects.backup import SavedServer
+from nova0.objects.backup_copy import TEST_PROJECT
 from nova0.objects.fields import STRIDE
 from nova0.objects.recovery import ServerCopy
 from nova0.objects.server_spec import ServerSpec
@@ -60,7 +61,8 @@ def adopt(uuid: str, host: str, copies: dict[str, ServerCopy], details: adoption
 def create(saved: SavedServer) -> None:
     """Create or undelete the row of a server, without a host."""
     instance = saved.instance
-    volume_rows.require_project(instance.project_id)
+    if instance.project_id != TEST_PROJECT:  # `copies.sweep` deletes the adopted copy of a lost boot test.
+        volume_rows.require_project(instance.project_id)
     columns: dict[str, Any] = {
         "name": instance.name,
         "hostname": instance.hostname,
