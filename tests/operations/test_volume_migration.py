@@ -13,6 +13,7 @@ from nova0.controller.conductor import signals
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import DeferredCallRow, OperationRow
 from nova0.controller.hosts import retry
+from nova0.controller.recovery import inventory
 from nova0.controller.volume.scheduler import pools, takeover
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportRow, VolumeRow, VolumeSnapshotRow
 from nova0.host.operations import by_person
@@ -21,6 +22,7 @@ from nova0.objects.errors import DriverError, StartRefused, VolumeError
 from tests.operations import checker
 from tests.operations.cases import LIVE
 from tests.operations.client import HOST
+from tests.operations.recovery import client, differences
 from tests.operations.test_crash_matrix import VICTIMS
 from tests.operations.test_server_volumes import apart, attach, cinder, in_guest
 from tests.operations.world import CONTROLLER, HOSTS
@@ -453,3 +455,29 @@ def test_the_old_place_is_kept_until_the_new_one_knows_that_it_is_the_volume(wor
     world.heal()
     world.wait_idle()
     assert one_place(world, volume) != old
+
+
+@pytest.mark.parametrize("is_evicted", [True, False])
+def test_the_old_place_can_be_chosen_if_the_new_host_is_lost_at_the_decision(world, monkeypatch, is_evicted):
+    monkeypatch.setattr(inventory, "RECONNECT_TIMEOUT_S", 0)
+    volume = world.new_volume()
+    old = one_place(world, volume)
+    new = max(set(HOSTS) - {old, CONTROLLER})
+    with world.held("drop_copy", "after") as reached:
+        migrate(world, volume, new)
+        reached()
+        world.kill(new)
+    wait_until(lambda: [(kind, step) for kind, _, step, _ in world.unfinished()] == [("volume.delete", "act")])
+    if is_evicted:
+        monkeypatch.setattr(world.conductor.controller.bus, "evicted_hosts", lambda: {new: ("", 0.0)})
+        world.wait_idle()
+        assert differences(world)[volume].detail.endswith("the database uses none")
+    assert differences(world, apply=True, choose=[f"{volume}@{old}"])[volume].applied
+    world.conductor.close_volume_exports()
+    world.wait_idle()
+    assert volume in world.machines[old].volumes.drivers["fake"].volumes
+    assert world.sql("SELECT id, host, status FROM volume") == [(volume, old, "available")]
+    world.heal()
+    [unused] = differences(world).values()
+    client(world).ask("recovery.discard", copy=unused.copies[0])
+    assert one_place(world, volume) == old

@@ -176,7 +176,7 @@ def of_volume(inventory: Inventory, id: str, choose: Collection[str], is_needed:
     use = next((one for one in copies if one in choose), None)
     if use is None and newest != current and volume.generation > row.generation:
         use = newest
-    is_gone = current not in copies and row.host in inventory.answered
+    is_gone = current not in copies and row.host in inventory.answered | inventory.evicted
     in_use = use or ("none" if is_gone else current)
     found = finding("conflict", f"has a conflicting copy; the database uses {in_use}", use)
     found.spare_copies = [one for one in copies if one != current and current in copies and not use]

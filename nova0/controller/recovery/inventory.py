@@ -46,7 +46,8 @@ class Inventory:
         self._details = adoption.load(context.state_dir)
         forced_down = context.store.read(lambda: {row.host: row.forced_down for row in HostRow.select()})
         alive = context.liveness.alive()
-        gone = ({host for host, down in forced_down.items() if down} | set(context.liveness.evicted())) - alive
+        self.evicted = set(context.liveness.evicted()) - alive
+        gone = ({host for host, down in forced_down.items() if down} - alive) | self.evicted
         self._ids, self._in_shared_pools = context.store.read(self._stored_volumes)
         Pool(MAX_CONCURRENT).map(self._ask, sorted((set(forced_down) | alive) - gone))
 

@@ -110,7 +110,9 @@ def follow(volume_id: str, host: str, copy: VolumeCopy) -> list[str]:
     if volume.size_gb != row.size_gb:
         usage.close(row)
     # A backup that was taken during the migration has a second row for this copy. Deleting that would delete the data.
-    VolumeRow.change({"id": volume.id, "migration_status": f"target:{volume_id}"}, host=None, backend=None)
+    # So does a migration whose old copy is chosen while the new host is unreachable.
+    for name in ("id", "name_id"):
+        VolumeRow.change({name: volume.id, "migration_status": f"target:{volume_id}"}, host=None, backend=None)
     work.change(
         row,
         host=host,

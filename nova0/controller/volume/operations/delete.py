@@ -46,6 +46,8 @@ class Delete(VolumeOperation[DeleteVolumeState]):
         row, context = self.volume(), self.context
         owed = [one for one in context.store.read(exports.pending) if one == self.state.old_place_of]
         if exports.deliver(context.store, context.bus, context.liveness.is_down, owed):
+            if self._is_last_copy(row):
+                return Done(commit=self._forget)
             return RetryAfter(seconds=retry.DELETION.pause_s)  # the new place has yet to hear that it is the volume
         try:
             if row.host:
@@ -56,6 +58,18 @@ class Delete(VolumeOperation[DeleteVolumeState]):
             self.state.host, self.state.volume = str(row.host), on_the_wire(self.volume())
             return RetryAfter(seconds=retry.DELETION.pause_s, commit=self._forget, next="await_host")
         return Done(commit=self._forget)
+
+    def _is_last_copy(self, row: VolumeRow) -> bool:
+        """Return whether a migration's new host was evicted, and then log how to use the old copy, which is kept."""
+        volume = self.context.store.read(lambda: VolumeRow.one("id", self.state.old_place_of))
+        if volume is None or volume.host not in self.context.liveness.evicted():
+            return False
+        log.warning(
+            "%s was evicted after volume %s had migrated there, so the old copy is kept: to use it, run "
+            "`nova0 store accept --choose %s@%s`",
+            *(volume.host, volume.id, row.id_in_pool, row.host),
+        )
+        return True
 
     def await_host(self) -> Done | RetryAfter:
         host, volume = self.state.host, self.state.volume
