@@ -6,11 +6,11 @@ import pytest
 from nova0.controller.compute.hosts import outdated_servers
 from nova0.controller.db import server_numbers
 from nova0.controller.db.image_tables import ImageRow
-from nova0.controller.db.operation_tables import OperationRow
+from nova0.controller.db.operation_tables import DeferredCallRow, OperationRow
 from nova0.controller.recovery import inventory, missing
-from nova0.host.operations import adopt
+from nova0.host.operations import adopt, delete, incoming
 from nova0.host.volumes.fake import FakeVolumeDriver
-from nova0.mesh.errors import BadArguments
+from nova0.mesh.errors import BadArguments, StoreMismatch
 from tests.operations import checker
 from tests.operations.cases import CASES, LIVE, ready_for
 from tests.operations.client import HOST
@@ -21,6 +21,7 @@ from tests.operations.test_server_volumes import attach
 from tests.operations.test_volume_migration import act, migrated, one_place
 from tests.operations.test_warm_pool import INSTANT, add_spare
 from tests.operations.world import CONTROLLER, HOSTS, World
+from tests.waiting import wait_until
 
 
 @pytest.fixture
@@ -281,6 +282,51 @@ def test_the_export_for_a_discarded_copy_is_closed(world):
     world.heal()
     assert accept(world)[server].state == "conflict" and (volume, "lab2") in world.exports()
     client(world).ask("recovery.discard", copy=f"{server}@lab2")
+    assert_consistent(world)
+
+
+def accept_after_a_lost_live_migration(world, server, power):
+    """Let the hosts move a guest to lab2, restore a database that rolls the migration back, and accept it."""
+
+    def refuse(*_):
+        raise StoreMismatch("the store is older")
+
+    with world.held("prepare_incoming") as reached:
+        world.act(server, "os-migrateLive", LIVE | {"host": "lab2"})
+        reached()
+        restore = snapshot(world)
+    with world.held("watch_outgoing", "after") as reached:
+        reached()
+        wait_until(lambda: (world.guests("lab1")[server]["power"], world.guests("lab2")[server]["power"]) == (4, power))
+        world.kill(CONTROLLER)
+    world.stop_watching()
+    world.store.write(lambda: OperationRow.delete().execute())
+    world.store.write(lambda: DeferredCallRow.delete().execute())
+    world.start(CONTROLLER)
+    with pytest.MonkeyPatch.context() as patch:  # The real mesh refuses these calls of an older database.
+        patch.setattr(incoming, "prepare", refuse)
+        patch.setattr(delete, "delete", refuse)
+        restore()
+        assert world.sql("SELECT 1 FROM debt WHERE method = 'delete' AND host = 'lab2'")
+        return accept(world)
+
+
+def test_a_guest_that_runs_on_the_target_of_a_lost_live_migration_is_not_deleted(world):
+    server = world.boot(host="lab1")
+    attach(world, server, world.new_volume())
+    assert outcomes(accept_after_a_lost_live_migration(world, server, power=1)) == {server: ("conflict", True)}
+    client(world).ask("recovery.discard", copy=f"{server}@lab1")
+    assert_consistent(world)
+    assert (world.show(server)[HOST], world.guests("lab2")[server]["power"]) == ("lab2", 1)
+
+
+def test_the_export_for_a_guest_whose_deletion_is_queued_is_closed(world):
+    server, volume = world.boot(host="lab1"), world.new_volume()
+    attach(world, server, volume)
+    world.do(server, "pause")
+    assert accept_after_a_lost_live_migration(world, server, power=3) == {}
+    world.compare()
+    assert (volume, "lab2") not in world.exports()
     assert_consistent(world)
 
 

@@ -13,6 +13,7 @@ from nova0.controller.errors import ApiError
 from nova0.controller.recovery import adoption, differences, lost_snapshots, missing, server_snapshot_rows, volume_rows
 from nova0.controller.recovery.differences import Finding
 from nova0.controller.recovery.inventory import Inventory
+from nova0.controller.volume.servers import exports
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
 from nova0.mesh.errors import BadArguments
 from nova0.objects.recovery import Difference
@@ -76,12 +77,17 @@ def discard(context: OperationContext, name: str) -> None:
     if found.kind == "server":
         discarded = inventory.servers[id].pop(host)
         context.bus.stub(ComputeAPI, host).delete(id, discarded.guest.generation)
-        context.store.write(partial(kept_copies.forget, id, host))
+        context.store.write(partial(_forget_guest, id, host))
         for one in discarded.instance.volumes if discarded.instance else ():
             context.store.write(partial(volume_rows.follow_exports, inventory, one.volume_id, {one.volume_id}))
     else:
         volume = next(copy.volume for at, copy in inventory.volumes[found.id] if (copy.volume.id, at) == (id, host))
         context.bus.stub(VolumeAPI, host).delete(volume)
+
+
+def _forget_guest(uuid: str, host: str) -> None:
+    kept_copies.forget(uuid, host)
+    exports.withdraw_of_server(uuid, host=host)
 
 
 def _find(context: OperationContext, inventory: Inventory, choose: Collection[str]) -> list[Finding]:

@@ -46,6 +46,7 @@ def of_server(inventory: Inventory, uuid: str, choose: Collection[str]) -> Findi
     is_confirmed = source in inventory.answered and source not in copies
     if all(_replacements(one.guest.generation) <= _replacements(row.generation) for one in copies.values()):
         expected = {debt.host for debt in deferred_calls.of_server(uuid)} | {source}
+        expected -= {at for at, one in copies.items() if _has_arrived(one, copies.get(row.host or ""))}
         copies = {at: one for at, one in copies.items() if at == row.host or at not in expected}
     names = {at: f"{uuid}@{at}" for at in sorted(copies)}
 
@@ -113,6 +114,12 @@ def _replacements(generation: int) -> int:
 
 def _runs(copy: ServerCopy) -> bool:
     return copy.guest.power_state in (PowerState.RUNNING, PowerState.PAUSED)
+
+
+def _has_arrived(copy: ServerCopy, own: ServerCopy | None) -> bool:
+    """Return whether a guest runs in place of `own`, after a live migration whose end the database has lost."""
+    is_running = copy.guest.power_state == PowerState.RUNNING
+    return is_running and own is not None and not _runs(own) and copy.guest.generation >= own.guest.generation
 
 
 def _newest(copies: dict[str, ServerCopy]) -> str:

@@ -23,6 +23,7 @@ from nova0.controller.volume.tables import (
 from nova0.controller.volume.type_tables import VolumeTypeRow
 from nova0.objects.backup import SavedServer, SavedVolume
 from nova0.objects.backup_copy import TEST_PROJECT
+from nova0.objects.host import GuestInfo
 from nova0.objects.recovery import VolumeCopy
 from nova0.objects.states import VmState
 from nova0.objects.volume import AttachedVolume
@@ -198,11 +199,19 @@ def follow_exports(inventory: Inventory, volume_id: str, updated: Collection[str
 
 
 def _may_be_used(inventory: Inventory, volume_id: str, hosts: set[str]) -> bool:
-    """Return False if all hosts have answered, and no known or unknown guest on `hosts` has the volume."""
-    instances = [copies[host].instance for copies in inventory.servers.values() for host in hosts & copies.keys()]
+    """Return False if all hosts have answered, and no known or unknown guest that stays on `hosts` has the volume."""
+    guests = [(host, copies[host]) for copies in inventory.servers.values() for host in hosts & copies.keys()]
     return bool(inventory.failed) or any(
-        instance is None or any(one.volume_id == volume_id for one in instance.volumes) for instance in instances
+        not _awaits_deletion(host, copy.guest)
+        for host, copy in guests
+        if copy.instance is None or any(one.volume_id == volume_id for one in copy.instance.volumes)
     )
+
+
+def _awaits_deletion(host: str, guest: GuestInfo) -> bool:
+    """Return whether a queued call will delete this guest. Its host refuses a call for an older generation."""
+    calls = [call for call in deferred_calls.of_server(guest.uuid) if (call.host, call.method) == (host, "delete")]
+    return any(call.arguments[1] >= guest.generation for call in calls)
 
 
 def end_lost_change(inventory: Inventory, uuid: str, updated: Collection[str], pending: Collection[str]) -> None:
