@@ -11,7 +11,7 @@ from gevent.event import Event
 
 from nova0.mesh.bus import Status
 from nova0.mesh.cluster.machine_key_rotation import RETIRING, WANTED
-from nova0.mesh.errors import Evicted, JoinRefused, Unreachable
+from nova0.mesh.errors import Evicted, JoinRefused, StreamBroken, Unreachable
 from nova0.mesh.local_client import connect
 from nova0.mesh.node import Node
 from nova0.mesh.trust import identity, keys
@@ -103,6 +103,16 @@ def test_a_host_changes_its_key_and_no_call_to_it_or_from_it_fails_or_runs_twice
         and one.identity.certificate.agent_signer == before.agent_signer
     )
     assert not (lab.folder / "lab1" / RETIRING).exists() and not (lab.folder / "lab1" / identity.NEXT_KEY).exists()
+
+
+@pytest.mark.design("ST9")
+def test_a_stream_that_was_opened_with_the_old_key_ends_for_its_opener_too(lab):
+    one = host(lab)
+    all_up(lab.main, one)
+    stream = one.open_stream(lab.main.offer_stream("pipe", list, peer="lab1"))
+    assert one.key_rotation.order()["retired"]
+    with gevent.Timeout(30), pytest.raises(StreamBroken):
+        stream.recv()
 
 
 @pytest.mark.design("Y1")

@@ -55,6 +55,10 @@ class Connection:
         self._closed.append(end)
         self._transmit(self._other[end], None)
 
+    def cut(self):
+        """Break the connection for both ends."""
+        self._break()
+
     def check(self):
         """React to a change of the network, or to a process that was stopped or continued."""
         is_frozen = self._has_heartbeats and any(end.process.is_stopped for end in self._other)

@@ -57,6 +57,7 @@ def prepare(add_services):
     from tests.simulation.system import shortcuts
 
     shortcuts.install()
+    zeromq.cut_streams_of_evicted_keys()
 
 
 def run(root, seed, main):

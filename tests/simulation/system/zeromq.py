@@ -171,6 +171,11 @@ class Socket:
                 end.connection.close(end)
             self._ends.clear()
 
+    def cut(self, route):
+        """Break an accepted connection, as the mesh does through its descriptor."""
+        if end := self._ends.get(route):
+            end.connection.cut()
+
     # Events of the loop and the network
 
     def watch(self, watcher):
@@ -253,6 +258,21 @@ class Socket:
         self._report(event, end.descriptor)
         for body in (*unsent, *(b"\1" + topic for topic in self._topics)):
             end.send(body)
+
+
+def cut_streams_of_evicted_keys():
+    """Break the open streams of a revoked key. The mesh shuts their descriptors, which the model does not have."""
+    from nova0.mesh.streams.sockets import StreamSockets
+
+    evict = StreamSockets.evict
+
+    def evict_and_cut(sockets, peers, users):
+        evict(sockets, peers, users)
+        for route, accepted in sockets._routes.items():
+            if accepted.user in users:
+                sockets._loop_socket.socket.cut(route)
+
+    StreamSockets.evict = evict_and_cut
 
 
 def install():
