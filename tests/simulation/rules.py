@@ -94,6 +94,8 @@ class Rules:
 
     def _note_state(self, operation):
         row = operation.row
+        if self._cloud.is_rolling_back:  # During a promotion, the queries still read the old controller's database.
+            return
         if row.subject_kind == "server" and self._began.get(row.subject, [""])[0] != row.uuid:
             state, host = self._state(row.subject)
             guests = [self._cloud.guests(one).get(row.subject, {}) for one in self._cloud.hosts if one.name == host]
