@@ -179,6 +179,16 @@ def test_the_store_follows_what_happened_to_a_server(world, option, before, afte
     assert differences(world) == {} and shown() == expected
 
 
+def test_the_store_follows_a_change_of_the_cd(world):
+    server = world.boot(imageRef=world.iso)
+    restore = snapshot(world)
+    world.change_cdrom(server, image_id=None)
+    world.wait_idle()
+    restore()
+    assert accept(world)[server].detail == "differs in its CD"
+    assert_consistent(world)
+
+
 @pytest.mark.parametrize("status", ["ACTIVE", "SHUTOFF"])
 def test_a_spare_that_was_taken_after_the_backup_does_not_return_to_the_pool(world, status):
     spare = add_spare(world)

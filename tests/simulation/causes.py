@@ -38,6 +38,7 @@ CONSEQUENCES = (
 FAILURES = {
     f"{INJECTED}|The volume's back end failed": DRIVERS,
     "is paused for a volume swap|has not finished an earlier swap": DRIVERS | CRASHES,  # Its rollback is repeated.
+    "is not prepared here|no longer has the data of this snapshot": {"failed_deletion"},  # Its host completes it.
     "instance_build_timeout": {"lost_starts", "failing_drivers"},  # A skipped day can begin during their boots.
     "no answer to conductor|stream migration .*: connection lost": CRASHES,
     "no agent serves 'conductor'|no such agent is known|is unreachable|restarted during the migration": CRASHES,

@@ -57,6 +57,7 @@ class Data:
         self._history = defaultdict(list)  # Each disk has the times from which it may contain a set of marks.
         self._copies = {}  # Each copy has its disk, and the first and the last time at which it was being made.
         self._handled = set()
+        self._deleted = set()  # The deletion of these servers has reached their hosts, even if it has then failed.
         self.in_pools = {}  # The key has a volume's ID in its pool, and a snapshot's ID or None.
         self._give_volumes_contents()
         self._create_disks_from_images()
@@ -112,7 +113,7 @@ class Data:
             return f"the data of {id} is {mark}, and not one of {sorted(allowed)}"
 
     def _verify(self, id, mark):
-        if complaint := self._wrong(id, mark, self._allowed(id)):
+        if id not in self._deleted and (complaint := self._wrong(id, mark, self._allowed(id))):
             KERNEL.fail(complaint)
 
     def _new_mark(self, id):
@@ -127,7 +128,11 @@ class Data:
     def _before_step(self, operation):
         row, step, data = operation.row, operation.step, operation.data
         self._note_copy(operation)
-        if row.kind in REPLACE_VOLUME and step == "act" and self._is_first(row.uuid):
+        if row.kind == "recover":
+            self._deleted.discard(row.subject)
+        if (row.kind, step) == ("delete", "unhost"):
+            self._deleted.add(row.subject)
+        elif row.kind in REPLACE_VOLUME and step == "act" and self._is_first(row.uuid):
             self._allow(row.subject, ANYTHING)
         elif row.kind == "swap_volume" and step == "pivot" and self._is_first(row.uuid):
             [self._allow(id, ANYTHING) for (id,) in self._cloud.sql(_SWAP_TARGETS, row.subject)]

@@ -170,8 +170,11 @@ class Rules:
         """Check that a cause explains each failure since the last call."""
         failed = "SELECT uuid, kind, subject, error FROM operation WHERE state <> 'done' AND finished_at IS NOT NULL"
         for id, kind, subject, error in self._sql(failed):
-            if id not in self._verified and not causes.explains_failure(self._cloud.causes, f"{kind}: {error}"):
-                known = sorted(self._cloud.causes)
+            if id in self._verified:
+                continue
+            known = self._cloud.causes | {cause for (cause,) in self._sql(_AFTER_A_FAILED_DELETION, subject, id)}
+            if not causes.explains_failure(known, f"{kind}: {error}"):
+                known = sorted(known)
                 KERNEL.fail(f"{kind} of {subject} has failed, which the faults {known} cannot explain: {error}")
             self._verified.add(id)
 
@@ -225,6 +228,8 @@ class Rules:
 
 _IS_NOWHERE_WITH_A_CLAIM = """SELECT 1 FROM instance JOIN claim ON instance_uuid = uuid
     WHERE uuid = ? AND instance.host IS NULL AND task_state IS NULL"""
+_AFTER_A_FAILED_DELETION = """SELECT 'failed_deletion' FROM operation WHERE subject = ? AND kind = 'delete'
+    AND state = 'failed' AND id < (SELECT id FROM operation WHERE uuid = ?)"""
 _IS_UNFENCED = "SELECT 1 FROM host WHERE host = ? AND NOT forced_down"
 _PORTS_WITH_ADDRESSES = "SELECT id FROM port WHERE device_id = ? AND id IN (SELECT port_id FROM fixed_address)"
 _IS_IN_USE = """SELECT 1 FROM volume WHERE id = ? AND status NOT LIKE '%deleting'

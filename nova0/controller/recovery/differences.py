@@ -137,6 +137,7 @@ def _changes(row: InstanceRow, copy: ServerCopy) -> list[str]:
         "ports": {one.id for one in instance.ports} != {one.id for one in networks.rows_of(row.uuid)},
         "volumes": {one.attachment_id for one in instance.volumes}
         != {one.id for one in attachments.of_server(row.uuid)},
+        "CD": (instance.medium and instance.medium.id) != (spec.medium and spec.medium.id),
         "power state": _runs(copy) and row.vm_state in _OFF_IN_STORE,
     }
     return [name for name, changed in differs.items() if changed]
