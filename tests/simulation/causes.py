@@ -19,7 +19,7 @@ CONFLICTS = (
     r"Cannot '\S+' instance |status must be .* but current status is",
     r"Instance \S+ could not be found|deleted (in the meantime|during the migration)",
     "another request stopped it|was changed by another request|Nothing was changed$",
-    "must not be migrating|at check: The backup of volume .* was deleted",
+    "must not be migrating|at (check|switch): The backup of volume .* was deleted",
     "is suspended, and cannot be notified|is no longer reserved for the server",
     "a volume is being created from .* Retry|the copy was deleted before it was complete",
     "was deleted while the volume was being created",
@@ -51,7 +51,7 @@ REPAIRS = {
     "allocation audit": set(),
     "is marked as deleted but is still assigned": set(),
     "has a newer state on": RECOVERIES,
-    "guests that are not in the database": RECOVERIES | {"slow_link", "bad_network"},  # A report may be late.
+    "guests that are not in the database": RECOVERIES | OUTAGES,  # A report may be late.
     "but that host has no such guest": RECOVERIES,
     "the database no longer places|removed \\d+ guests of servers|removing the abandoned copy": ALL,
     "runs on \\S+ though it should be stopped": ALL,

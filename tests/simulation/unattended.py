@@ -212,6 +212,8 @@ class Run(logging.Handler):
     def lasting_failure(self, fault, machine, is_refused=False):
         webhook = self.cloud.webhook
         self.need_standby()  # It reports the failures of the controller.
+        if self.cloud.sql("SELECT 1 FROM host WHERE host = ? AND disabled", machine.name):  # Its outage is expected.
+            self.cloud.controller.run("undrain", machine.name)
 
         def is_reported():
             names = (machine.name, "controller") if machine is self.cloud.controller else (machine.name,)
