@@ -7,6 +7,7 @@ from nova0.controller.compute.hosts import outdated_servers
 from nova0.controller.db import server_numbers
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.operation_tables import DeferredCallRow, OperationRow
+from nova0.controller.hosts import deferred_calls
 from nova0.controller.recovery import inventory, missing
 from nova0.host.operations import adopt, delete, incoming
 from nova0.host.volumes.fake import FakeVolumeDriver
@@ -402,6 +403,16 @@ def test_the_snapshots_of_a_server_follow_its_host(world):
     world.do(server, "migrate")
     world.do(server, "confirmResize")
     done(world, world.restore_snapshot(server, f"adopted-{new}"))
+
+
+def test_a_snapshot_whose_deletion_is_queued_is_not_adopted(world, monkeypatch):
+    server = world.boot()
+    done(world, world.take_snapshot(server))
+    with monkeypatch.context() as patch:
+        patch.setattr(deferred_calls, "deliver", lambda *_: None)
+        done(world, world.delete_snapshot(server))
+        assert world.sql("SELECT method FROM debt") == [("delete_snapshot",)]
+        assert accept(world, adopt=True) == {}
 
 
 def test_the_snapshots_of_a_pool_that_cannot_list_them_are_reported_as_not_compared(world, monkeypatch):

@@ -9,7 +9,7 @@ import pytest
 from nova0.controller.api.compute.views import times
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.hosts import retry
-from nova0.controller.image import storage
+from nova0.controller.image import catalogue, storage
 from nova0.controller.volume import usage
 from nova0.controller.volume.operations import base
 from tests.operations import checker
@@ -229,3 +229,10 @@ def test_usage_counts_each_size_for_as_long_as_it_was_there(world, monkeypatch):
     assert used(f"&start={times.micro(start + 5 * 3600)}") == [15, 0, 2 * 5]
     assert world.users.stranger.get("/nova0/v1/volume-usage").json() == {"volume_usages": []}
     assert world.users.stranger.get("/nova0/v1/volume-usage?all_projects=true").status_code == 403
+
+
+def test_the_temporary_file_of_a_forgotten_operation_is_removed(world):
+    storage.make_folder(world.controller_dir)
+    (forgotten := storage.path(world.controller_dir, "copy-1.qcow2")).touch()
+    catalogue.remove_deleted(world.conductor.controller.store, world.controller_dir)
+    assert not forgotten.exists()

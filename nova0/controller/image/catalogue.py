@@ -10,6 +10,7 @@ from typing import Any
 
 from nova0.controller.db.base_table import now
 from nova0.controller.db.image_tables import ImageMemberRow, ImageRemovalRow, ImageRow, ImageTaskRow
+from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.db.store import Store, Topic, notify
 from nova0.controller.image import storage
 from nova0.controller.image.stores.http import HttpStore
@@ -116,10 +117,19 @@ def delete_empty(project_id: str) -> None:
         delete(row.id)
 
 
+def _volume_copies_in_use() -> set[str]:
+    """Return the names of the temporary files through which unfinished operations pass a volume."""
+    rows = OperationRow.where(f"state IN {UNFINISHED} AND subject_kind = 'volume'")
+    return {f"{storage.VOLUME_COPY}{row.data['copy']}" for row in rows if row.data.get("copy")}
+
+
 def remove_deleted(store: Store, state_dir: Path) -> None:
     """The bytes of deleted images go, and those that nobody receives any more."""
     storage.remove_abandoned(state_dir)
     there = offload(lambda: {file.name.partition(".")[0] for file in storage.folder(state_dir).glob("*")})
+    if copies := {name for name in there if name.startswith(storage.VOLUME_COPY)}:
+        for name in sorted(copies - store.read(_volume_copies_in_use)):  # A restored database has forgotten these.
+            offload(storage.remove, state_dir, name)
     deleted: Any = ImageRow.select(ImageRow.id).where(ImageRow.status == "deleted")
     for image_id in store.read(lambda: [id for (id,) in deleted.tuples() if id and id in there]):
         offload(storage.remove, state_dir, image_id)

@@ -36,6 +36,7 @@ LOG = logging.getLogger(__name__)
 FILE = "file"  # this folder as an image store
 _LOCK_S = 0.1  # between two tries of a lock
 _inspections = Slots(inspection.MAX_CONCURRENT)
+VOLUME_COPY = "copy-"  # It begins the name of a temporary file of a volume's backup or restore.
 _BLOCK = 1024 * 1024  # bytes handed to a thread at a time, in and out
 _SPARE_BYTES = 64 * 1024 * 1024  # left free for the store, which shares the disk
 

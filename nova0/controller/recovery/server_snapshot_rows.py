@@ -10,6 +10,7 @@ from nova0.controller.compute.server_snapshots import AVAILABLE, LOST, Contents,
 from nova0.controller.conductor.operation import OperationContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import Conflict
+from nova0.controller.hosts import deferred_calls
 from nova0.controller.recovery.differences import Finding
 from nova0.controller.recovery.inventory import Inventory
 from nova0.mesh.errors import MeshError
@@ -45,7 +46,8 @@ def _compare(inventory: Inventory, instance: Instance, names: set[str], failure:
         elif set(row.contents.disks.values()) - names:
             update = partial(_mark_lost, inventory, uuid, names)
             found.append(Finding(shown(state="missing", detail="has no data on the server's host"), update))
-    for id in sorted({name[:16] for name in names if re.match("[0-9a-f]{16}", name)}):
+    doomed = {call.arguments[2] for call in deferred_calls.of_server(uuid) if call.method == "delete_snapshot"}
+    for id in sorted({name[:16] for name in names if re.match("[0-9a-f]{16}", name)} - doomed):
         if ServerSnapshotRow.one("id", id) is None:
             name, detail = f"{instance.name}/adopted-{id}", "is newer than the database"
             lost = ["name", "time", "volumes", *(["UEFI and TPM state"] if instance.devices.keeps_state else [])]

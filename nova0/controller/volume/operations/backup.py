@@ -59,7 +59,7 @@ class OfBackup(Copying[BackupStateT]):
 
     def file(self, ending: str) -> Path:
         """One of its own, beside the images."""
-        return storage.path(self.context.state_dir, f"copy-{self.state.copy_id}.{ending}")
+        return storage.path(self.context.state_dir, f"{storage.VOLUME_COPY}{self.state.copy_id}.{ending}")
 
     def new_file(self, ending: str) -> Path:
         storage.make_folder(self.context.state_dir)
@@ -77,7 +77,7 @@ class OfBackup(Copying[BackupStateT]):
             raise Failed(f"A disk error occurred on the controller: {error.strerror}. Ask an administrator.") from error
 
     def drop(self) -> Done:
-        offload(storage.remove, self.context.state_dir, f"copy-{self.state.copy_id}")
+        offload(storage.remove, self.context.state_dir, f"{storage.VOLUME_COPY}{self.state.copy_id}")
         self.drop_copy()
         return Done()
 
