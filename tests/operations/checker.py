@@ -106,7 +106,8 @@ def _store(cloud: Client, servers: dict[str, Any], moves: dict[str, Any]) -> Ite
     }.items():
         yield from _differ(what, cloud.sql(query), [])
     claims = [(uuid, one["host"], "run", one["flavor"]["memory_mb"]) for uuid, one in servers.items() if one["host"]]
-    claims += [(uuid, source, "move", flavor["memory_mb"]) for uuid, (source, _, flavor) in moves.items()]
+    evicted = {source for source, _, _ in moves.values()} - {host for (host,) in cloud.sql("SELECT host FROM host")}
+    claims += [(uuid, at, "move", flavor["memory_mb"]) for uuid, (at, _, flavor) in moves.items() if at not in evicted]
     yield from _differ("claims", cloud.sql("SELECT instance_uuid, host, purpose, memory_mb FROM claim"), claims)
     ports = dict(cloud.sql("SELECT id, device_id FROM port WHERE device_id != '' OR made_by_us"))
     yield from _differ("ports of no server", set(ports.values()) - servers.keys(), [])

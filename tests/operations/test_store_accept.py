@@ -9,6 +9,7 @@ from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.operation_tables import DeferredCallRow, OperationRow
 from nova0.controller.hosts import deferred_calls
 from nova0.controller.recovery import inventory, missing
+from nova0.controller.volume.tables import VolumeExportRow
 from nova0.host.operations import adopt, delete, incoming
 from nova0.host.volumes.fake import FakeVolumeDriver
 from nova0.mesh.errors import BadArguments, StoreMismatch
@@ -18,7 +19,7 @@ from tests.operations.client import HOST
 from tests.operations.recovery import accept, client, differences, set_doubt, snapshot
 from tests.operations.test_boot_from_volume import backed
 from tests.operations.test_server_snapshots import done
-from tests.operations.test_server_volumes import attach
+from tests.operations.test_server_volumes import attach, detach
 from tests.operations.test_volume_migration import act, migrated, one_place
 from tests.operations.test_warm_pool import INSTANT, add_spare
 from tests.operations.world import CONTROLLER, HOSTS, World
@@ -293,6 +294,27 @@ def test_the_export_for_a_discarded_copy_is_closed(world):
     world.heal()
     assert accept(world)[server].state == "conflict" and (volume, "lab2") in world.exports()
     client(world).ask("recovery.discard", copy=f"{server}@lab2")
+    assert_consistent(world)
+
+
+def test_a_busy_server_keeps_an_export_that_the_database_lacks(world, monkeypatch):
+    server, volume = world.boot(host="lab1"), world.new_volume()
+    attach(world, server, volume)
+    [(name,)] = world.sql("SELECT name FROM volume_export")
+    world.store.write(lambda: VolumeExportRow.delete().execute())
+    set_doubt(world, "it is older")
+    monkeypatch.setattr(inventory.Inventory, "is_busy", lambda _, subject: subject == server)
+    assert accept(world)[server].state == "busy"
+    assert world.sql("SELECT name FROM volume_export") == [(name,)]
+
+
+def test_an_export_that_nothing_uses_is_closed_by_a_later_run(world):
+    server, volume = world.boot(host="lab1"), world.new_volume()
+    attach(world, server, volume)
+    with pytest.MonkeyPatch.context() as patch:  # The database has no record that the export must be closed.
+        patch.setattr(deferred_calls, "enqueue_exports", lambda _: None)
+        detach(world, server, volume)
+    assert world.exports() == [(volume, "lab1")] and accept(world) == {}
     assert_consistent(world)
 
 

@@ -17,7 +17,7 @@ CONFLICTS = (
     "was cancelled|was aborted|was enabled again",
     "No valid host was found",
     r"Cannot '\S+' instance |status must be .* but current status is",
-    r"Instance \S+ could not be found|deleted (in the meantime|during the migration)",
+    r"Instance \S+ could not be found|get console: instance|deleted (in the meantime|during the migration)",
     "another request stopped it|was changed by another request|Nothing was changed$",
     "must not be migrating|at (check|switch): The backup of volume .* was deleted",
     "is suspended, and cannot be notified|is no longer reserved for the server",
@@ -55,7 +55,7 @@ REPAIRS = {
     "but that host has no such guest": RECOVERIES,
     "the database no longer places|removed \\d+ guests of servers|removing the abandoned copy": ALL,
     "runs on \\S+ though it should be stopped": ALL,
-    r"server \S+ stopped on (?!.*superseded by)|was paused unexpectedly": ALL,
+    r"server \S+ stopped on (?!.*(superseded by|status must be))|was paused unexpectedly": ALL,
 }
 
 

@@ -30,6 +30,7 @@ RESTART_PAUSE_S = 5.0  # The systemd unit waits this long before it repeats a fa
 START_WITHIN_S = 300
 IDLE_TIMERS_S, AWAKE_S = 14, 10
 ON = (PowerState.RUNNING, PowerState.PAUSED)
+_NAME_IN_POOL = "SELECT coalesce(name_id, id) FROM volume WHERE id = ?"
 
 
 class Webhook:
@@ -52,7 +53,8 @@ class Webhook:
             return []
         KERNEL.counts["alerts"] += 1
         self.began += message["began"]
-        self.open |= {one["id"]: one | {"arrived_at": time.monotonic()} for one in message["began"]}
+        arrival = {"arrived_at": time.monotonic(), "message": message["text"]}
+        self.open |= {one["id"]: one | arrival for one in message["began"]}
         for one in message["ended"]:
             self.open.pop(one["id"], None)
         return []
@@ -266,10 +268,12 @@ class Cloud(Lab):
             for machine in self.hosts:
                 for uuid, guest in self.guests(machine).items():
                     is_running = guest["power"] in ON and guest["migration"] != "held"
-                    volumes = (one for one in guest["volumes"].values() if not self.is_closed(one, machine))
-                    for used in {uuid, *volumes} if is_running else ():
-                        if (other := users.setdefault(used, (machine.name, uuid))) != (machine.name, uuid):
-                            KERNEL.fail(f"{used} is in use twice: by {other} and by {machine.name, uuid}")
+                    for used in {uuid, *guest["volumes"].values()} if is_running else ():
+                        users.setdefault(used, []).append((machine, uuid))
+            for used, both in ((used, both) for used, both in users.items() if both[1:]):
+                [name] = [name for (name,) in self.sql(_NAME_IN_POOL, used)] or [used]
+                if (open_for := [(one.name, uuid) for one, uuid in both if not self.is_closed(name, one)])[1:]:
+                    KERNEL.fail(f"{used} is in use twice: by {open_for[0]} and by {open_for[1]}")
 
         FakeDriver._save = checked
 

@@ -13,6 +13,7 @@ from tests.simulation.system.kernel import KERNEL
 from tests.waiting import wait_until
 
 TIMEOUT_S = 900
+SAVED_WITHIN_S = 30  # A full database records its alerts this much later.
 INTERRUPTED = 0.3  # The power fails during this share of the restores and promotions.
 
 
@@ -43,7 +44,8 @@ def promote(cloud, rng, replace=False):
         cloud.power_off(old)
     cloud.wait_for_loss()
     for id, alert in list(cloud.webhook.open.items()):  # The copy lacks the controller's last alerts.
-        if alert["arrived_at"] > cloud.copied_until() and alert["check"] != "controller":
+        saved_at = alert["arrived_at"] + SAVED_WITHIN_S * ("disk is full" in alert["message"])
+        if saved_at > cloud.copied_until() and alert["check"] != "controller":
             del cloud.webhook.open[id]
     with cloud.rolling_back(cloud.copied_until()):
         if _interrupt(cloud, new, rng, "standby", "promote", "--yes"):

@@ -173,15 +173,33 @@ def follow_exports(inventory: Inventory, volume_id: str, updated: Collection[str
     attached = [one for one in attachments.of_volume(volume_id) if attachments.is_a_guests(one)]
     subjects = {volume_id, *(one.server_id or "" for one in attached)}
     is_ahead = row.host in inventory.ahead or copy.volume.generation > row.generation
-    if (not is_ahead and subjects.isdisjoint(updated)) or any(map(inventory.is_busy, subjects)):
-        return
     table = VolumeExportRow
+    if any(map(inventory.is_busy, subjects)):
+        if row.host in inventory.ahead and not row.lun:  # That host would close them as soon as it trusts the database.
+            _add_exports(copy, [one for one in attached if one.status == "attached"])
+        return
+    is_outdated = is_ahead or not subjects.isdisjoint(updated)
     if row.lun:  # The pool's host does not know who is connected to a LUN.
-        for attachment in attached:
+        for attachment in attached if is_outdated else ():
             if host := InstanceRow.known("uuid", attachment.server_id).host:
                 exports.ensure(attachment, host)
         return
-    table.delete().where(table.volume_id == volume_id, table.name.not_in([one.name for one in copy.exports])).execute()
+    generation = max(row.generation, copy.volume.generation)
+    if is_outdated:
+        served = [one.name for one in copy.exports]
+        table.delete().where(table.volume_id == volume_id, table.name.not_in(served)).execute()
+        _add_exports(copy, attached)
+        deferred_calls.discard(volume_id)
+        VolumeRow.change({"id": volume_id}, generation=generation)
+    unlisted = {one.host for one in copy.exports if not table.one("name", one.name)}  # A swap or a move was lost.
+    if unlisted and not _may_be_used(inventory, volume_id, unlisted):
+        VolumeRow.change({"id": volume_id}, generation=generation + 1)
+        deferred_calls.enqueue_exports(volume_id)
+
+
+def _add_exports(copy: VolumeCopy, attached: list[VolumeAttachmentRow]) -> None:
+    """Record the exports that a volume's host serves to the hosts of these attachments, if the database has none."""
+    table = VolumeExportRow
     for attachment in attached:
         host = InstanceRow.known("uuid", attachment.server_id).host
         for export in copy.exports:
@@ -189,13 +207,7 @@ def follow_exports(inventory: Inventory, volume_id: str, updated: Collection[str
                 attachment_id=attachment.id, host=host
             )
             if is_free and (export.host, export.read_only) == (host, attachment.read_only):
-                table.create(name=export.name, volume_id=volume_id, attachment_id=attachment.id, host=host)
-    deferred_calls.discard(volume_id)
-    unlisted = {one.host for one in copy.exports if not table.one("name", one.name)}  # A swap or a move was lost.
-    is_abandoned = bool(unlisted) and not _may_be_used(inventory, volume_id, unlisted)
-    VolumeRow.change({"id": volume_id}, generation=max(row.generation, copy.volume.generation) + is_abandoned)
-    if is_abandoned:
-        deferred_calls.enqueue_exports(volume_id)
+                table.create(name=export.name, volume_id=attachment.volume_id, attachment_id=attachment.id, host=host)
 
 
 def _may_be_used(inventory: Inventory, volume_id: str, hosts: set[str]) -> bool:
