@@ -66,6 +66,9 @@ def test_why_a_domain_does_not_run_is_said_where_nobody_asked_for_it(state, why,
                 raise libvirt.libvirtError("domain is not running")
             return errors
 
+        def UUIDString(self):
+            return "s1"
+
         def XMLDesc(self):
             disk = "<disk><target dev='vdb'/><serial>v1</serial><alias name='ua-volume-a'/></disk>"
             return f"<domain><devices>{disk}</devices></domain>"
