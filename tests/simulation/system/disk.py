@@ -6,6 +6,7 @@ of other files. All changes happen at once in the real files, and a power cut un
 
 import itertools
 import os
+import re
 import shutil
 import stat
 from collections import Counter
@@ -178,6 +179,7 @@ class Disk:
 
     def _count(self, kind, text):
         self._kernel.counts[f"lost writes: {kind}"] += 1
+        text = re.sub("token-[0-9a-f]{32}", "token", text)  # This name is a hash of the real paths of the run.
         self._kernel.note(f"the power cut has lost the {text}")
 
     def _commit(self, is_needed):
