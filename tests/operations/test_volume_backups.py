@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import json
 
 import pytest
 
@@ -231,8 +232,15 @@ def test_usage_counts_each_size_for_as_long_as_it_was_there(world, monkeypatch):
     assert world.users.stranger.get("/nova0/v1/volume-usage?all_projects=true").status_code == 403
 
 
-def test_the_temporary_file_of_a_forgotten_operation_is_removed(world):
-    storage.make_folder(world.controller_dir)
-    (forgotten := storage.path(world.controller_dir, "copy-1.qcow2")).touch()
-    catalogue.remove_deleted(world.conductor.controller.store, world.controller_dir)
-    assert not forgotten.exists()
+def test_a_temporary_file_is_removed_only_if_no_operation_uses_it(world):
+    volume = world.new_volume()
+    with world.held("offer_copy") as reached:
+        back_up(world, volume)
+        reached()
+        [(data,)] = world.sql("SELECT data FROM operation WHERE kind = 'backup.create' AND subject = ?", volume)
+        storage.make_folder(world.controller_dir)
+        (used := storage.path(world.controller_dir, f"copy-{json.loads(data)['copy']}.index")).touch()
+        (forgotten := storage.path(world.controller_dir, "copy-1.qcow2")).touch()
+        catalogue.remove_deleted(world.conductor.controller.store, world.controller_dir)
+        assert (used.exists(), forgotten.exists()) == (True, False)
+    world.wait_idle()

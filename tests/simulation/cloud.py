@@ -14,6 +14,7 @@ from gevent.pywsgi import WSGIServer
 from nova0.controller.db.backends import factory
 from nova0.controller.db.operation_tables import UNFINISHED
 from nova0.controller.replication import standby
+from nova0.controller.volume.servers import exports
 from nova0.host.compute.compute_host import ComputeHost
 from nova0.host.virt.fake import FakeDriver, FakeMigration
 from nova0.objects.states import PowerState, SourceState
@@ -78,8 +79,10 @@ class Cloud(Lab):
         self.causes = set()  # It has the names of the faults since the cloud was at rest.
         self.had_wrong_clock, self.users_wait = False, False
         self._cut_boots = set()  # A power cut has ended these boots of guests.
+        self._given = {}  # It has the names of the exports that each host has received for each attachment.
         self._report_power_cuts()
         self._watch_agents()
+        self._watch_connections()
         self._watch_guests()
         self._watch_copies()
 
@@ -253,10 +256,24 @@ class Cloud(Lab):
 
         ComputeHost.open = opened
 
-    def is_closed(self, volume, machine):
-        """Return whether a volume has no export for a machine. An unreachable guest keeps such a dead disk at first."""
+    def _watch_connections(self):
+        connect = exports.connection
+
+        def noted(store, bus, is_down, state_dir, host, uuid, attachment):
+            connection = connect(store, bus, is_down, state_dir, host, uuid, attachment)
+            self._given.setdefault((host, attachment), set()).add(connection.export.name)
+            return connection
+
+        exports.connection = noted
+
+    def is_closed(self, volume, machine, attachment):
+        """Return whether a volume has none of the exports that a machine has received for an attachment.
+
+        An unreachable guest keeps such a dead disk at first.
+        """
         copies = [pool.volumes[volume] for pool in self.pools().values() if volume in pool.volumes]
-        return bool(copies) and all(export.host != machine.name for one in copies for export in one.exports)
+        served = {export.name for one in copies for export in one.exports if export.host == machine.name}
+        return bool(copies) and served.isdisjoint(self._given.get((machine.name, attachment), served))
 
     def _watch_guests(self):
         """Check after each change of any guest that no server runs twice, and that no volume is used twice."""
@@ -268,11 +285,13 @@ class Cloud(Lab):
             for machine in self.hosts:
                 for uuid, guest in self.guests(machine).items():
                     is_running = guest["power"] in ON and guest["migration"] != "held"
-                    for used in {uuid, *guest["volumes"].values()} if is_running else ():
-                        users.setdefault(used, []).append((machine, uuid))
+                    uses = {uuid: "", **{volume: attachment for attachment, volume in guest["volumes"].items()}}
+                    for used, attachment in uses.items() if is_running else ():
+                        users.setdefault(used, []).append((machine, uuid, attachment))
             for used, both in ((used, both) for used, both in users.items() if both[1:]):
                 [name] = [name for (name,) in self.sql(_NAME_IN_POOL, used)] or [used]
-                if (open_for := [(one.name, uuid) for one, uuid in both if not self.is_closed(name, one)])[1:]:
+                open_for = [(one.name, uuid) for one, uuid, through in both if not self.is_closed(name, one, through)]
+                if open_for[1:]:
                     KERNEL.fail(f"{used} is in use twice: by {open_for[0]} and by {open_for[1]}")
 
         FakeDriver._save = checked

@@ -197,7 +197,7 @@ class Data:
             machine = next(one for one in self._cloud.hosts if one.name == host)
             for attachment in guest.volumes if not guest.mirrors else ():
                 for id, name, migration in self._cloud.sql(_ATTACHED, attachment):
-                    if not self._cloud.is_closed(name, machine):
+                    if not self._cloud.is_closed(name, machine, attachment):
                         self.write_volume(migration[7:] if migration.startswith("target:") else id, name)
 
     def _give_volumes_contents(self):

@@ -14,6 +14,10 @@ from tests.waiting import wait_until
 
 TIMEOUT_S = 900
 SAVED_WITHIN_S = 30  # A full database records its alerts this much later.
+_HAS_FAILED = """
+    SELECT 1 FROM volume WHERE id = ? AND status LIKE 'error%'
+    UNION ALL SELECT 1 FROM volume_snapshot WHERE id = ? AND status LIKE 'error%'
+"""
 INTERRUPTED = 0.3  # The power fails during this share of the restores and promotions.
 
 
@@ -182,7 +186,7 @@ def accept(cloud, gives_up=False):
         KERNEL.note(f"differences: {differences}")
         for one in sorted(differences, key=lambda one: (one["kind"] == "snapshot", one["kind"])):
             if one["state"] == "missing":
-                has_failed = cloud.sql("SELECT 1 FROM volume WHERE id = ? AND status LIKE 'error%'", one["id"])
+                has_failed = cloud.sql(_HAS_FAILED, one["id"], one["id"])
                 cloud.given_up |= {one["id"]} if gives_up or has_failed or one["id"] in cloud.never_ready else set()
                 KERNEL.note(f"deletes {one['id']}: {_as_operator(cloud, _delete, one['kind'], one['id'])}")
             if owner := re.search(r"belongs to (\S+) in the database", one["error"]):

@@ -10,8 +10,8 @@ from typing import Any
 
 from nova0.controller.db.base_table import now
 from nova0.controller.db.image_tables import ImageMemberRow, ImageRemovalRow, ImageRow, ImageTaskRow
-from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.db.store import Store, Topic, notify
+from nova0.controller.hooks import Hook
 from nova0.controller.image import storage
 from nova0.controller.image.stores.http import HttpStore
 from nova0.disk_image.layout import ROOT_TAR
@@ -20,6 +20,7 @@ from nova0.objects.capabilities import CONTAINER
 from nova0.objects.image import ImageRef
 from nova0.system.threads import offload
 
+COPIES_IN_USE: Hook[[], set[str]] = Hook("volume_copies_in_use")
 _AWAITING = ("queued", "saving")  # an upload may begin before a starting controller requeues
 
 
@@ -117,18 +118,12 @@ def delete_empty(project_id: str) -> None:
         delete(row.id)
 
 
-def _volume_copies_in_use() -> set[str]:
-    """Return the names of the temporary files through which unfinished operations pass a volume."""
-    rows = OperationRow.where(f"state IN {UNFINISHED} AND subject_kind = 'volume'")
-    return {f"{storage.VOLUME_COPY}{row.data['copy']}" for row in rows if row.data.get("copy")}
-
-
 def remove_deleted(store: Store, state_dir: Path) -> None:
     """The bytes of deleted images go, and those that nobody receives any more."""
     storage.remove_abandoned(state_dir)
     there = offload(lambda: {file.name.partition(".")[0] for file in storage.folder(state_dir).glob("*")})
     if copies := {name for name in there if name.startswith(storage.VOLUME_COPY)}:
-        for name in sorted(copies - store.read(_volume_copies_in_use)):  # A restored database has forgotten these.
+        for name in sorted(copies - store.read(COPIES_IN_USE.one)):  # A restored database has forgotten these.
             offload(storage.remove, state_dir, name)
     deleted: Any = ImageRow.select(ImageRow.id).where(ImageRow.status == "deleted")
     for image_id in store.read(lambda: [id for (id,) in deleted.tuples() if id and id in there]):

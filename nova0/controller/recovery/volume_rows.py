@@ -173,28 +173,35 @@ def follow_exports(inventory: Inventory, volume_id: str, updated: Collection[str
     attached = [one for one in attachments.of_volume(volume_id) if attachments.is_a_guests(one)]
     subjects = {volume_id, *(one.server_id or "" for one in attached)}
     is_ahead = row.host in inventory.ahead or copy.volume.generation > row.generation
-    table = VolumeExportRow
+    is_outdated = is_ahead or not subjects.isdisjoint(updated)
     if any(map(inventory.is_busy, subjects)):
         if row.host in inventory.ahead and not row.lun:  # That host would close them as soon as it trusts the database.
             _add_exports(copy, [one for one in attached if one.status == "attached"])
-        return
-    is_outdated = is_ahead or not subjects.isdisjoint(updated)
-    if row.lun:  # The pool's host does not know who is connected to a LUN.
+    elif row.lun:  # The pool's host does not know who is connected to a LUN.
         for attachment in attached if is_outdated else ():
             if host := InstanceRow.known("uuid", attachment.server_id).host:
                 exports.ensure(attachment, host)
-        return
-    generation = max(row.generation, copy.volume.generation)
-    if is_outdated:
-        served = [one.name for one in copy.exports]
-        table.delete().where(table.volume_id == volume_id, table.name.not_in(served)).execute()
-        _add_exports(copy, attached)
-        deferred_calls.discard(volume_id)
-        VolumeRow.change({"id": volume_id}, generation=generation)
-    unlisted = {one.host for one in copy.exports if not table.one("name", one.name)}  # A swap or a move was lost.
-    if unlisted and not _may_be_used(inventory, volume_id, unlisted):
-        VolumeRow.change({"id": volume_id}, generation=generation + 1)
-        deferred_calls.enqueue_exports(volume_id)
+    else:
+        if is_outdated:
+            _replace_exports(row, copy, attached)
+        _close_unused_exports(inventory, row, copy)
+
+
+def _replace_exports(row: VolumeRow, copy: VolumeCopy, attached: list[VolumeAttachmentRow]) -> None:
+    """Replace the recorded exports of a volume with the exports that its host serves."""
+    table, served = VolumeExportRow, [one.name for one in copy.exports]
+    table.delete().where(table.volume_id == row.id, table.name.not_in(served)).execute()
+    _add_exports(copy, attached)
+    deferred_calls.discard(row.id)
+    VolumeRow.change({"id": row.id}, generation=max(row.generation, copy.volume.generation))
+
+
+def _close_unused_exports(inventory: Inventory, row: VolumeRow, copy: VolumeCopy) -> None:
+    """Have a volume's host close the exports that a lost swap or move has left, unless a guest may use them."""
+    unlisted = {one.host for one in copy.exports if not VolumeExportRow.one("name", one.name)}
+    if unlisted and not _may_be_used(inventory, row.id, unlisted):
+        VolumeRow.change({"id": row.id}, generation=max(row.generation, copy.volume.generation) + 1)
+        deferred_calls.enqueue_exports(row.id)
 
 
 def _add_exports(copy: VolumeCopy, attached: list[VolumeAttachmentRow]) -> None:

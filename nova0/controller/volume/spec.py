@@ -83,6 +83,7 @@ SPEC = ServiceSpec(
         "before_server_task": "volume.migration.holds:refuse_server_task",
         "attached_volumes": "volume.attachments:of_server",
         "volumes_reading_image": "volume.work:using_image",
+        "volume_copies_in_use": "volume.work:copies_in_use",
         "is_writing_to_image_store": "volume.backups.kept:is_being_created",
     },
     cells=Cells.PER_SITE,

@@ -12,6 +12,7 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.base_table import now
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
 from nova0.controller.errors import BadRequest
+from nova0.controller.image import storage
 from nova0.controller.volume import notifications
 from nova0.controller.volume.orders import on_the_wire
 from nova0.controller.volume.tables import NO_PROJECT, Stored, VolumeBackupRow, VolumeRow, VolumeSnapshotRow
@@ -66,6 +67,12 @@ def using_image(image_id: str) -> list[str]:
     """Ids of the volumes into which that image is being written."""
     rows = OperationRow.where(f"state IN {UNFINISHED} AND subject_kind = 'volume'")
     return [row.subject for row in rows if row.data.get("from_image") == image_id]
+
+
+def copies_in_use() -> set[str]:
+    """Return the names of the temporary files on the controller through which unfinished operations pass a volume."""
+    rows = OperationRow.where(f"state IN {UNFINISHED} AND subject_kind = 'volume'")
+    return {f"{storage.VOLUME_COPY}{row.data['copy']}" for row in rows if row.data.get("copy")}
 
 
 def of_backup(backup_id: str, kind: str) -> list[OperationRow]:

@@ -1,8 +1,8 @@
-"""Delete: supersede whatever else is under way, have the host remove the guest, give everything back.
+"""Deletes a server: supersedes its other operations, has the host remove the guest, and frees its resources.
 
-With its host silent the server is gone for its user at once; claim and addresses stay taken, and the
-operation waits, until the host answers or is fenced: a guest that may still run keeps its address. Its volumes it
-loses at once: their hosts close its exports.
+If the host is unreachable, the server disappears for its user at once, and the hosts of its volumes close its exports.
+The guest may still run, so the allocation and the addresses stay taken until the host answers or is fenced. The same
+holds for the target of a live migration that the deletion has interrupted.
 """
 
 from __future__ import annotations
