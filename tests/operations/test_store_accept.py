@@ -13,6 +13,8 @@ from nova0.controller.volume.tables import VolumeExportRow
 from nova0.host.operations import adopt, delete, incoming
 from nova0.host.volumes.fake import FakeVolumeDriver
 from nova0.mesh.errors import BadArguments, StoreMismatch
+from nova0.objects.fields import STRIDE
+from nova0.rpcapi.compute import ComputeAPI
 from tests.operations import checker
 from tests.operations.cases import CASES, LIVE, ready_for
 from tests.operations.client import HOST
@@ -294,6 +296,19 @@ def test_the_export_for_a_discarded_copy_is_closed(world):
     world.heal()
     assert accept(world)[server].state == "conflict" and (volume, "lab2") in world.exports()
     client(world).ask("recovery.discard", copy=f"{server}@lab2")
+    assert_consistent(world)
+
+
+def test_discarding_the_source_of_an_unconfirmed_move_confirms_it(world):
+    server = world.boot(host="lab1")
+    world.do(server, "migrate", {"host": "lab2"})
+    [(generation,)] = world.sql("SELECT generation FROM instance WHERE uuid = ?", server)
+    lab1 = world.conductor.controller.bus.stub(ComputeAPI, "lab1")
+    lab1.stop(server, generation + STRIDE, 0)  # A revert that the database has lost leaves a newer generation there.
+    found = accept(world)[server]
+    assert found.state == "conflict" and "discarding the copy on lab1 confirms its move" in found.detail
+    client(world).ask("recovery.discard", copy=f"{server}@lab1")
+    assert world.act(server, "revertResize").status == 409
     assert_consistent(world)
 
 

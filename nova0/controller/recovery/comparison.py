@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from contextlib import suppress
 from functools import partial
 
 from nova0.controller.compute.hosts import kept_copies, outdated_servers
@@ -10,9 +11,18 @@ from nova0.controller.conductor.operation import OperationContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.network_tables import NetworkRow
 from nova0.controller.errors import ApiError
-from nova0.controller.recovery import adoption, differences, lost_snapshots, missing, server_snapshot_rows, volume_rows
+from nova0.controller.recovery import (
+    adoption,
+    differences,
+    lost_snapshots,
+    missing,
+    server_rows,
+    server_snapshot_rows,
+    volume_rows,
+)
 from nova0.controller.recovery.differences import Finding
 from nova0.controller.recovery.inventory import Inventory
+from nova0.controller.servers import instances
 from nova0.controller.volume.servers import exports
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow
 from nova0.mesh.errors import BadArguments
@@ -78,6 +88,8 @@ def discard(context: OperationContext, name: str) -> None:
         discarded = inventory.servers[id].pop(host)
         context.bus.stub(ComputeAPI, host).delete(id, discarded.guest.generation)
         context.store.write(partial(_forget_guest, id, host))
+        with suppress(ApiError):  # The next comparison reports the move.
+            context.store.write(partial(_confirm_move_from, inventory, id, host))
         for one in discarded.instance.volumes if discarded.instance else ():
             context.store.write(partial(volume_rows.follow_exports, inventory, one.volume_id, {one.volume_id}))
     else:
@@ -88,6 +100,13 @@ def discard(context: OperationContext, name: str) -> None:
 def _forget_guest(uuid: str, host: str) -> None:
     kept_copies.forget(uuid, host)
     exports.withdraw_of_server(uuid, host=host)
+
+
+def _confirm_move_from(inventory: Inventory, uuid: str, host: str) -> None:
+    """Confirm a server's move if its copy on the source, to which it could return, has been discarded."""
+    migration = instances.unconfirmed_migration(uuid)
+    if migration and migration.source_compute == host and not inventory.is_busy(uuid):
+        server_rows.follow(uuid, str(InstanceRow.known("uuid", uuid).host), inventory.servers[uuid])
 
 
 def _find(context: OperationContext, inventory: Inventory, choose: Collection[str]) -> list[Finding]:

@@ -83,6 +83,8 @@ def of_server(inventory: Inventory, uuid: str, choose: Collection[str]) -> Findi
     listed = ", ".join(f"{at} ({'running' if at in running else 'stopped'})" for at in names)
     found = finding("conflict", f"has copies on {listed}; the database uses {host or row.host or 'none'}", host)
     found.spare_copies = [name for at, name in names.items() if at != row.host and row.host in copies and not host]
+    if names.get(source) in found.spare_copies:
+        found.difference.detail += f"; discarding the copy on {source} confirms its move"
     return found
 
 
