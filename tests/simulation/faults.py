@@ -1,5 +1,6 @@
 """The faults that end by themselves. Each is a context manager for a cloud, a machine and a random generator."""
 
+import errno
 import signal
 import time
 from contextlib import contextmanager
@@ -9,11 +10,13 @@ import gevent
 
 from nova0.alerting import tracker
 from nova0.controller.backups import jobs
+from nova0.controller.image import cache
 from nova0.objects.errors import VolumeError
-from nova0.system import crashpoints
+from nova0.system import crashpoints, tasks
 from tests.simulation.drivers import INJECTED
 from tests.simulation.system import loop, network
 from tests.simulation.system.kernel import KERNEL
+from tests.simulation.system.setup import RECORDER
 from tests.waiting import wait_until
 
 DAY_S = 86_400
@@ -241,6 +244,23 @@ def lost_repository(lab):
         run_jobs(lambda: cloud.skip(jobs.RETRY_S))
     aside.rename(lab.repository)
     run_jobs(lambda: cloud.skip(jobs.RETRY_S))
+
+
+@contextmanager
+def failing_task(lab):
+    """Let a periodic task of the controller fail in consecutive runs."""
+
+    def fail(*_):
+        raise OSError(errno.EIO, INJECTED)
+
+    trim, cache.trim = cache.trim, fail
+    for _ in range(2):
+        loop.expire_timers(3600)
+        gevent.sleep(tasks.FAILING_AFTER_S + 5)
+    yield "keeps failing"
+    cache.trim = trim
+    RECORDER.tracebacks[:] = [one for one in RECORDER.tracebacks if INJECTED not in one]
+    loop.expire_timers(3600)
 
 
 def damages(lab):

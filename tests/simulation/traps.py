@@ -14,8 +14,10 @@ from gevent.pool import Group
 from nova0.host.virt.fake import NO_SPACE
 from tests.simulation import actions, faults, reach
 from tests.simulation.system.kernel import KERNEL
+from tests.waiting import wait_until
 
 OUTAGES_S = (2, 15, 40, 150)
+_IS_LIVE = "SELECT 1 FROM instance WHERE uuid = ? AND deleted_at IS NULL"
 _hits = Counter()
 
 
@@ -143,6 +145,25 @@ def interruptions(run):
             actions.cancel(lab, row.uuid)
 
     return _at_steps(run, "interruption", 0.6, act)
+
+
+def deletion_during_a_plan(run):
+    """Delete a server that boots from a volume while a plan saves it. The plan continues after every other fault."""
+    lab, test, group = run.workload, KERNEL.current, Group()
+    blank = {"source_type": "blank", "destination_type": "volume", "volume_size": 1}
+    disks = [blank | {"boot_index": index} for index in (0, -1)]  # A single volume needs no operation on its server.
+    server = lab.create(block_device_mapping_v2=disks, imageRef="").server
+    wait_until(lambda: run.cloud.status_of(server) == "ACTIVE", "a server boots from a volume", 300, 1)
+
+    def before_step(operation):
+        if (operation.row.subject, operation.step) == (server, "await_volumes") and not group:
+            test.loop.run_callback(group.spawn, run.checked, actions.force_delete, lab, server)
+            gevent.sleep(1)
+
+    with _calling(run.cloud.conductor.before_step, before_step):
+        plan = {"server_id": server, "period": "daily", "rotation": 1}
+        lab.tenant.call("POST", "/nova0/v1/backup-plans", {"backup_plan": plan})
+        wait_until(lambda: not lab.sql(_IS_LIVE, server), "the server is deleted during its backup", 300, 1)
 
 
 def guest_failures(run):

@@ -33,6 +33,7 @@ class Run(logging.Handler):
     def __init__(self, seed):
         super().__init__()
         self.rng, self.kind = random.Random(seed), Servers if seed % 4 else Services
+        self.has_rare_faults = seed % 50 == 1
         self.cloud = Cloud(**Servers.options(self.rng) if self.kind is Servers else {})
 
     def run(self):
@@ -61,6 +62,8 @@ class Run(logging.Handler):
         self.cloud.pet = ""
         self.workload.delete_everything()
         self.settle()
+        if self.has_rare_faults:
+            self.rare_faults()
         wait_until(lambda: not self.unexplained_issues(()), self.cloud.issues, RECOVERY_S, 15)
 
     def run_services(self):
@@ -225,8 +228,16 @@ class Run(logging.Handler):
 
         self.apply(fault, machine, lambda: self.await_alert(is_reported, what, is_refused))
 
-    def damage(self):
-        fault, is_refused = self.rng.choice(faults.damages(self.workload)), self.rng.random() < 0.3
+    def rare_faults(self):
+        """Cause what the random faults reach in only some batches."""
+        self.damage(faults.failing_task)
+        traps.deletion_during_a_plan(self)
+        self.settle()
+        self.workload.delete_everything()
+        self.settle()
+
+    def damage(self, fault=None):
+        fault, is_refused = fault or self.rng.choice(faults.damages(self.workload)), self.rng.random() < 0.3
         KERNEL.note(f"FAULT {fault.__name__} begins")
         self.note_fault(fault.__name__)
         with fault(self.workload) as text:
