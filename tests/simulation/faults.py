@@ -254,7 +254,7 @@ def failing_task(lab):
         raise OSError(errno.EIO, INJECTED)
 
     trim, cache.trim = cache.trim, fail
-    for _ in range(2):
+    for _ in range(3):  # A controller that has just started delays the first run.
         loop.expire_timers(3600)
         gevent.sleep(tasks.FAILING_AFTER_S + 5)
     yield "keeps failing"
