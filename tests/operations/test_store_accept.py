@@ -5,6 +5,7 @@ import pytest
 
 from nova0.controller.compute.hosts import outdated_servers
 from nova0.controller.db import server_numbers
+from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.operation_tables import DeferredCallRow, OperationRow
 from nova0.controller.hosts import deferred_calls
@@ -189,6 +190,22 @@ def test_the_store_follows_a_change_of_the_cd(world):
     world.change_cdrom(server, image_id=None)
     world.wait_idle()
     restore()
+    assert accept(world)[server].detail == "differs in its CD"
+    assert_consistent(world)
+
+
+def test_a_host_that_trusts_an_outdated_database_remembers_its_cd(world):
+    server = world.boot(imageRef=world.iso)
+    [before] = world.store.read(lambda: InstanceRow.where("uuid = ?", server))
+    world.change_cdrom(server, image_id=None)
+    world.wait_idle()
+
+    def lose_the_change():  # The host's report has already raised the generation and marked the server.
+        InstanceRow.change({"uuid": server}, spec=before.spec)
+        outdated_servers.mark(server)
+
+    world.store.write(lose_the_change)
+    reconnect(world)
     assert accept(world)[server].detail == "differs in its CD"
     assert_consistent(world)
 

@@ -265,6 +265,9 @@ def _take_up(guests: Guests, instance: Instance) -> None:
         return
     with guests.locks.hold(uuid):
         known, found = guests.records.get(uuid), guests.driver.find(uuid)
+        if known is not None and known.instance.generation == instance.generation:
+            # Each change of the CD raises the generation, so a database that differs here has lost that change.
+            instance = msgspec.structs.replace(instance, cdrom=known.instance.cdrom)
         if known is None and found is not None:
             runs = found.power_state not in OFF
             generation = max(instance.generation, found.generation)
