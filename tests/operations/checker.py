@@ -17,6 +17,7 @@ from nova0.objects.network.topology import tap_name
 from tests.operations.client import Client
 from tests.waiting import wait_until
 
+_FAILED_RESTORE = "SELECT 'failed' FROM instance_fault WHERE instance_uuid = ? AND message LIKE 'recover failed%'"
 POWER = {"active": 1, "paused": 3, "stopped": 4, "suspended": 7, "shelved": 4, "soft-delete": 4}
 DELETES = ("delete", "forceDelete")
 
@@ -129,6 +130,8 @@ def _store(cloud: Client, servers: dict[str, Any], moves: dict[str, Any]) -> Ite
             ):
                 yield f"{uuid} is {one['vm_state']}, and has {has}"
         restores = cloud.sql("SELECT state FROM operation WHERE subject = ? AND kind = 'recover' ORDER BY id", uuid)
+        if not restores and one["vm_state"] == "error":  # Old operations are purged, but the newest fault stays.
+            restores = cloud.sql(_FAILED_RESTORE, uuid)
         if one["launched_at"] and not (one["host"] or shelved) and restores[-1:] in ([], [("done",)]):
             yield f"{uuid} is nowhere"
     counted = [one["flavor"]["memory_mb"] for one in servers.values() if one["vm_state"] != "soft-delete"]

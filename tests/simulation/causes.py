@@ -42,7 +42,7 @@ FAILURES = {
     "instance_build_timeout": {"lost_starts", "failing_drivers"},  # A skipped day can begin during their boots.
     "no answer to conductor|stream migration .*: connection lost": CRASHES,
     "no agent serves 'conductor'|no such agent is known|is unreachable|restarted during the migration": CRASHES,
-    "is down: see `nova0 agents`": CRASHES,
+    "is down: see `nova0 agents`|no such ticket for": CRASHES,
     "is down: no heartbeats|could not cache every image|has capacity for the copy": CRASHES,  # A restart takes time.
     "is no(t| longer) running|the guest resumed before|guest stopped on|did not stay up": {"guest_failures"},
     "there is no space for its disk|blocked by a disk error": {"guest_failures"},
