@@ -11,7 +11,8 @@ import boto3
 import gevent
 from botocore.config import Config
 
-from nova0.cli.backups.repository import Repository
+from nova0.objects.server_properties import BOOT_TEST
+from nova0.repository.repository import Repository
 from tests.simulation import faults
 from tests.simulation.cloud import Cloud
 from tests.simulation.system.kernel import KERNEL
@@ -45,7 +46,9 @@ class HomeLab(Cloud):
         self.host.join(run("token").stdout)
         run("alert", "add", self.webhook.url)
         run("volume", "create", "data", "1")
-        run("launch", "tiny", "home", "--volume", "data")
+        home = self.controller.json("launch", "tiny", "home", "--volume", "data")["id"]
+        optional = {"metadata": {BOOT_TEST: "optional"}}  # A simulated guest cannot pass a boot test.
+        self.controller.cloud("nova0").post("compute", f"/servers/{home}/metadata", optional)
         run("backup-plan", "add", "home", "--keep", str(SERVER_COPIES))
         run("backup-plan", "add", "--all", "--to", str(self.repository))
         keys = self.controller.json("aws", "env")
