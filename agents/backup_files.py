@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 from nova0.mesh.errors import BadArguments, NotAllowed
 from nova0.objects.errors import DriverError, NoSpace
-from nova0.replica.backup_directory import Directory
+from nova0.repository.directory import Directory
 from nova0.rpcapi.backup_files import MAX_FILE_BYTES, PIECE_BYTES, BackupFilesAPI
 from nova0.system.threads import offload
 
@@ -25,7 +25,7 @@ class BackupFiles(BackupFilesAPI):
         _run(self._directory_at(root).prepare)
 
     def list_backup_files(self, root: str, folder: str) -> dict[str, int]:
-        return _run(self._directory_at(root).sizes, folder)
+        return _run(lambda directory: dict(directory.sizes(folder)), self._directory_at(root))
 
     def read_backup_file(self, root: str, name: str, offset: int) -> bytes | None:
         return _run(self._directory_at(root).read, name, PIECE_BYTES, offset)
@@ -46,6 +46,9 @@ class BackupFiles(BackupFilesAPI):
 
     def set_backup_file_aside(self, root: str, name: str) -> None:
         _run(self._directory_at(root).set_aside, name)
+
+    def are_backup_files_private(self, root: str) -> bool:
+        return _run(self._directory_at(root).is_private)
 
     def _directory_at(self, root: str) -> Directory:
         if not self._is_host:

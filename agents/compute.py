@@ -29,6 +29,7 @@ from nova0.host.operations import (
     power_off,
     prepare,
     running,
+    share_files,
     snapshots,
     space,
     start,
@@ -40,7 +41,7 @@ from nova0.mesh.errors import BadArguments
 from nova0.mesh.streams.files import FileOffer, Files
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import every
-from nova0.objects.backup import Bitmaps, CaptureStatus, Chunk
+from nova0.objects.backup import Bitmaps, CaptureStatus, Chunk, DiskFormat, DiskOffer
 from nova0.objects.devices import FirmwareState
 from nova0.objects.diagnostics import Check, Diagnostics, GuestCounters, HostLoad, HostSpans
 from nova0.objects.host import Exits, GuestInfo, HeldGuest, HostState, MigrationMode, MigrationProgress
@@ -51,6 +52,7 @@ from nova0.objects.network.topology import NetworkPiece, NetworkView, Port, whol
 from nova0.objects.nodes import Enrolment, NodeInfo
 from nova0.objects.recovery import ServerCopy
 from nova0.objects.share import Share
+from nova0.objects.share_files import Entry, Page, Part
 from nova0.objects.space import Transfer
 from nova0.objects.states import ConsoleKind, MigrationWish, SourceState, TargetOrder, TargetState
 from nova0.objects.volume import Mirror, Volume
@@ -120,6 +122,9 @@ class ComputeAgent(ComputeAPI):
     def receive_disk(self, instance: Instance, disk_format: str, offer: FileOffer | None, device: str = "") -> None:
         progress = current_call().progress  # it is called from the greenlets of the stream
         disks.receive(self._guests, self._files, instance, disk_format, offer, progress, device)
+
+    def restore_disk(self, instance: Instance, disk_format: DiskFormat, offer: DiskOffer, device: str = "") -> None:
+        disks.restore(self._guests, self.machine.bus, instance, disk_format, offer, device)
 
     def read_firmware_state(self, uuid: str, generation: int, disk: str) -> FirmwareState:
         return firmware.read(self._guests, uuid, generation, disk)
@@ -289,6 +294,24 @@ class ComputeAgent(ComputeAPI):
     def check_share(self, share: Share) -> str:
         driver = self.machine.driver
         return share.source if driver.simulated else offload(resolve, share, driver.state_dir)
+
+    def list_share(self, share: Share, after: bytes | None) -> Page:
+        return share_files.list_files(self._guests, share, after)
+
+    def read_share(self, share: Share, paths: list[bytes], start: int) -> list[Part]:
+        return share_files.read(self._guests, share, paths, start)
+
+    def share_has_files(self, share: Share) -> bool:
+        return share_files.has_files(self._guests, share)
+
+    def begin_share_restore(self, share: Share, size: int) -> None:
+        share_files.begin_restore(self._guests, share, size)
+
+    def write_share(self, share: Share, parts: list[Part]) -> int:
+        return share_files.write(self._guests, share, parts)
+
+    def end_share_restore(self, share: Share, top: Entry | None, replace: bool) -> str:
+        return share_files.end_restore(self._guests, share, top, replace)
 
     def keep_failure(self, uuid: str, exits: Exits) -> None:
         self._guests.failures.take_over(uuid, exits)

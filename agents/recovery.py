@@ -10,8 +10,9 @@ from nova0.mesh.surface import SELF, Surface, call
 from nova0.objects.backup import DiskFormat, Item, OperationStatus, SavedServer, SavedVolume
 from nova0.objects.backup_copy import CopyOrder, CopyStatus
 from nova0.objects.devices import FirmwareState
-from nova0.objects.fields import Name, Uuid
+from nova0.objects.fields import HostName, Name, Uuid
 from nova0.objects.recovery import Difference
+from nova0.objects.space import Transfer
 
 
 class RecoveryAgent(Surface):
@@ -37,6 +38,10 @@ class RecoveryAgent(Surface):
     @call(allow=SELF)
     def lost(self, items: list[Item]) -> list[Item]:
         return restoring.lost(self._context, items)
+
+    @call(allow=SELF)
+    def check_space(self, host: HostName | None, transfers: list[Transfer]) -> None:
+        restoring.check_space(self._context, host, transfers)
 
     @call(allow=SELF)
     def restore_server(

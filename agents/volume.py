@@ -10,7 +10,7 @@ from nova0.host.volumes.offered import Offered
 from nova0.mesh.calls.dispatcher import current_call
 from nova0.mesh.streams.files import FileOffer, Files
 from nova0.mesh.surface import every
-from nova0.objects.backup import Bitmaps
+from nova0.objects.backup import Bitmaps, DiskOffer
 from nova0.objects.image import ImageRef
 from nova0.objects.recovery import VolumeCopy
 from nova0.objects.volume import CopyFormat, Export, IscsiTarget, Source, Targets, Volume, VolumeKey
@@ -60,6 +60,9 @@ class VolumeAgent(VolumeAPI):
 
     def take_copy(self, volume: Volume, copy_id: str, offer: FileOffer, in_place: bool = False) -> None:
         self._volumes.take_copy(volume, copy_id, Offered(self._files, offer, current_call().progress), in_place)
+
+    def restore(self, volume: Volume, copy_id: str, offer: DiskOffer) -> None:
+        self._volumes.restore(volume, copy_id, self._bus, offer)
 
     def offer_copy(self, volume: Volume, copy_id: str, peer: str) -> FileOffer:
         with self._volumes.copy(volume, copy_id) as path:

@@ -13,8 +13,28 @@ from types import ModuleType
 # The entry of a package also covers the modules in it. Both names are relative to `nova0`.
 MOVED = {
     "atomic_file": "system.atomic_file",
+    "cli.backups.boot_test": "processes.backups.boot_test",
+    "cli.backups.client": "processes.backups.client",
+    "cli.backups.copies": "processes.backups.copies",
+    "cli.backups.disk_files": "processes.backups.disk_files",
+    "cli.backups.exporting": "processes.backups.exporting",
+    "cli.backups.formats": "repository.formats",
+    "cli.backups.maintenance": "repository.maintenance",
+    "cli.backups.manifest": "repository.manifest",
+    "cli.backups.plan_test": "processes.backups.plan_test",
+    "cli.backups.recovery_key": "repository.recovery_key",
+    "cli.backups.repository": "repository.repository",
+    "cli.backups.restore_space": "processes.backups.restore_space",
+    "cli.backups.restoring": "processes.backups.restoring",
+    "cli.backups.retention": "repository.retention",
+    "cli.backups.s3_storage": "repository.s3_storage",
+    "cli.backups.saving": "processes.backups.saving",
+    "cli.backups.staging_area": "processes.backups.staging_area",
+    "cli.backups.storage": "repository.storage",
     "cli.cloud.free_range": "system.free_range",
+    "cli.machine.outside": "system.outside",
     "cli.servers.distributions": "controller.image.distributions",
+    "cli.store.access": "controller.db.access",
     "clock": "system.clock",
     "controller.api.balancer": "controller.balancer.api.v2",
     "controller.api.compute.long_poll": "controller.db.changes.long_poll",
@@ -106,6 +126,7 @@ MOVED = {
     "native": "system.threads",
     "places": "system.paths",
     "programs": "system.programs",
+    "replica.backup_directory": "repository.directory",
     "system_packages": "system.packages",
     "user_text": "system.user_text",
 }
@@ -132,8 +153,13 @@ class Finder:
         from nova0.deprecation import warn
 
         assert module.__spec__ is not None
-        sys.modules[module.__name__] = import_module(module.__spec__.loader_state)
+        forward_to(module.__name__, module.__spec__.loader_state)
         warn(module.__name__, module.__spec__.loader_state)
+
+
+def forward_to(former: str, current: str) -> None:
+    """Replace a module that is being imported with another one."""
+    sys.modules[former] = import_module(current)
 
 
 def forward_names(package: str, module: str) -> None:

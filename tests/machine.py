@@ -161,7 +161,8 @@ def fake_cloud(folder):
     """Start a cloud with the fake driver on the machine lab1. On exit, remove every machine in `folder`."""
     controller = Machine(folder / "lab1")
     try:
-        controller.run("up", "--fake", "--daemon", "--port", str(free_port()), "--host", controller.name)
+        words = "up", "--fake", "--daemon", "--port", str(free_port()), "--host", controller.name
+        controller.run(*words, NOVA0_SHAREABLE_DIRECTORIES=f"/mnt,{folder}")
         yield controller
     finally:
         for state in sorted(folder.glob("*/state"), reverse=True):

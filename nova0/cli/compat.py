@@ -120,8 +120,8 @@ def _purge(args: argparse.Namespace) -> int:
 def _protected_resources(state_path: Path, joined: bool) -> list[str]:
     """Describe the resources on this machine that `down --purge` may delete only after confirmation."""
     from nova0.cli.cluster import take_down
-    from nova0.cli.store import access
     from nova0.config import CONF
+    from nova0.controller.db import access
 
     found = [text for text in (take_down.volumes_here(state_path), take_down.volumes_in_ceph(state_path)) if text]
     if joined:

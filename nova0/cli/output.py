@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 from nova0.cli import terminal
 from nova0.cli.table import Table, flowing, has_colours, width
+from nova0.system.progress import counted as counted
 
 PIPED_INTERVAL_S = 10.0  # Without a terminal, a long stage is printed again at this interval.
 
@@ -149,11 +150,6 @@ class Passing:
         if self._shown:
             print("\r\033[2K", end="", file=terminal.raw(sys.stderr), flush=True)
             self._shown = ""
-
-
-def counted(number: int, noun: str) -> str:
-    """Return a number with the singular or the regular plural of a noun."""
-    return f"{number} {noun}{'' if number == 1 else 's'}"
 
 
 class Progress:

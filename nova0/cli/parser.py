@@ -66,7 +66,8 @@ ABOUT = {  # verbs that are nothing without a second word
 # A newer flag begins like each of these flags. Their abbreviations still work, down to the one given here.
 KEPT_ABBREVIATIONS = {
     "nova0 backup prune": {"--keep": "--k"},
-    "nova0 backup-plan add": {"--keep": "--k", "--tag": "--t"},
+    "nova0 backup-plan add": {"--debug": "--d", "--keep": "--k", "--tag": "--t"},
+    "nova0 backup-plan set": {"--at": "--a"},
     "nova0 class add": {"--expires": "--e"},
     "nova0 doctor": {"--fake": "--f", "--help": "--h"},
     "nova0 image add": {"--user": "--u"},
@@ -85,7 +86,7 @@ KEPT_ABBREVIATIONS = {
     },
     "nova0 profile create": {"--env": "--en", "--network": "--n"},
     "nova0 resize": {"--debug": "--d"},
-    "nova0 restore": {"--debug": "--d", "--keep-store": "--k", "--revive-access": "--r"},
+    "nova0 restore": {"--debug": "--d", "--keep-store": "--k", "--revive-access": "--r", "--server": "--s"},
     "nova0 sso add": {"--audience": "--a", "--debug": "--d"},
     "nova0 store accept": {"--config-file": "--c", "--debug": "--d"},
     "nova0 top": {"--sort": "--s"},

@@ -8,7 +8,8 @@ from typing import Annotated, Literal
 import msgspec
 from msgspec import Meta
 
-from nova0.objects.fields import Count, Free, Ipv4, Name, Remote, Size, Uuid, Word
+from nova0.mesh.streams.tickets import Ticket
+from nova0.objects.fields import Count, Free, Ipv4, Name, PathPart, Remote, Size, Uuid, Word
 from nova0.objects.instance import Instance
 from nova0.objects.recovery import Kind
 from nova0.objects.schedule import TIME_PATTERN
@@ -17,10 +18,12 @@ from nova0.objects.volume import DeviceName, Volume, VolumeLabel
 
 BACKUP_PROPERTY = "nova0:backup"  # `nova0 backup --all` skips a server on which this property is false.
 ROOT_DEVICE = "vda"  # A volume's capture uses this name, too.
+RESTORED_DISKS = "run/restore-disks"  # A restore offers its disks in this directory below state_path.
 MAX_CHUNK_BYTES = 2 << 20
 MAX_EXTENTS = 4096
 MAX_DISK_BYTES = 1 << 46
-MARKER, MANIFESTS, DAMAGED_SUFFIX = "repository.json", "backups", ".damaged"
+BLOCK_BYTES = 4 << 20  # This is the size of a repository's blocks, and the granularity of the dirty bitmaps.
+MARKER, MANIFESTS, DAMAGED_SUFFIX, MARKER_COPY_SUFFIX = "repository.json", "backups", ".damaged", ".marker"
 # These patterns match a repository's folders and files. A block's name can also be that of a temporary or damaged copy.
 REPOSITORY_FOLDER = r"backups|blocks/[0-9a-f]{2}"
 REPOSITORY_FILE = r"repository\.json|backups/[0-9]{6}-[0-9A-Za-z_.-]{1,100}|blocks/[0-9a-f]{2}/[0-9A-Za-z_.]{64,100}"
@@ -74,6 +77,15 @@ class Chunk(msgspec.Struct, frozen=True, kw_only=True):
 
     extents: Annotated[list[Extent], Meta(max_length=MAX_EXTENTS)]
     end: DiskSize
+
+
+class DiskOffer(msgspec.Struct, frozen=True, kw_only=True):
+    """Leads to the NBD export of a disk in a backup. On the controller's machine, `name` is its socket."""
+
+    ticket: Ticket
+    name: PathPart
+    size: DiskSize
+    data_bytes: DiskSize  # At most this much of the disk is not zeros.
 
 
 class Item(msgspec.Struct, frozen=True, kw_only=True):
@@ -193,3 +205,4 @@ class OperationStatus(msgspec.Struct, frozen=True, kw_only=True):
     finished: bool
     error: Free = ""
     notes: tuple[Free, ...] = ()
+    is_switched: bool = False  # The new data is in place, even if a later step has failed.

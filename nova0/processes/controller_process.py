@@ -18,6 +18,7 @@ from nova0.agents.health import HealthAgent
 from nova0.agents.images import ImagesAgent
 from nova0.agents.recovery import RecoveryAgent
 from nova0.agents.redundancy import RedundancyAgent
+from nova0.agents.share_files import ShareFilesAgent
 from nova0.config import CONF
 from nova0.controller import assembly
 from nova0.controller.acme.renewer import Renewer
@@ -113,6 +114,7 @@ class ControllerProcess:
             self.node.this.counts.listener_families = self.controller.metrics.server_families
         stubs = partial(self.node.stub, ComputeAPI), partial(self.node.stub, VolumeAPI)
         self.node.serve_locally(CaptureAgent(StoreCatalog(self.controller.context), *stubs))
+        self.node.serve_locally(ShareFilesAgent(self.controller.context))
         self.node.serve_locally(BackupsAgent(self.controller.services, partial(self.node.stub, ReplicaAPI)))
         self._backups = Runner(self.controller.services, self.node.tasks)
         self.node.lead(store_facts.store_id, self.store.commit_mark, self._epoch)

@@ -47,3 +47,7 @@ class BackupFilesAPI(Surface):
     @call(timeout=LONG, repeatable=True)
     def set_backup_file_aside(self, root: Root, name: FileName) -> None:
         """Add `.damaged` to the name of a file."""
+
+    @call(timeout=LONG, repeatable=True)
+    def are_backup_files_private(self, root: Root) -> bool:  # type: ignore[empty-body]
+        """Return False if the file system ignores modes, so that other users can read the repository."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from nova0.mesh.streams.files import FileOffer
 from nova0.mesh.streams.tickets import Ticket
 from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SELF, SHORT, Surface, call
-from nova0.objects.backup import Bitmaps, CaptureStatus, Chunk
+from nova0.objects.backup import Bitmaps, CaptureStatus, Chunk, DiskFormat, DiskOffer
 from nova0.objects.devices import FirmwareState
 from nova0.objects.diagnostics import Checks, CountersOfGuests, Diagnostics, GuestCounters, HostLoad, HostSpans
 from nova0.objects.fields import (
@@ -30,6 +30,7 @@ from nova0.objects.network.topology import NetworkPiece, Port
 from nova0.objects.nodes import Enrolment, NodeInfo
 from nova0.objects.recovery import ServerCopies
 from nova0.objects.share import Share
+from nova0.objects.share_files import Entry, Page, Parts, Paths, RelativePath
 from nova0.objects.space import Transfer
 from nova0.objects.states import ConsoleKind, MigrationWish, SourceState, TargetOrder, TargetState
 from nova0.objects.volume import DeviceName, Mirror, Percent, Volume
@@ -112,6 +113,11 @@ class ComputeAPI(Surface):
         """Install a copy as the root disk `instance.disk`, grown to the flavor's size, or as the ephemeral disk
         `device`. Without an offer, use a copy exported on this host. Raises FileIncomplete (a new offer resumes the
         transfer), Stale, NoSpace, ImageUnusable, DriverError."""
+
+    @call(timeout=LONG, allow=CONTROLLER)
+    def restore_disk(self, instance: Instance, disk_format: DiskFormat, offer: DiskOffer, device: Word = "") -> None:
+        """Do the same as `receive_disk` with a disk of a backup, and write it only once. After FileIncomplete, a new
+        offer starts again."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def read_firmware_state(self, uuid: Uuid, generation: Generation, disk: DiskId) -> FirmwareState:  # type: ignore[empty-body]
@@ -464,6 +470,32 @@ class ComputeAPI(Surface):
     def check_share(self, share: Share) -> Line:  # type: ignore[empty-body]
         """Return the real path of a directory, the path of a character device or the full ID of a USB device. Raises
         DriverError if the host does not have it or does not share it."""
+
+    @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
+    def list_share(self, share: Share, after: RelativePath | None) -> Page:  # type: ignore[empty-body]
+        """Return the files of a shared directory that follow a path. This and the next calls follow no link, and raise
+        DriverError or NoSpace."""
+
+    @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
+    def read_share(self, share: Share, paths: Paths, start: Size) -> Parts:  # type: ignore[empty-body]
+        """Return up to 2 MiB of the first few files. Only the first file begins at `start`, and may be incomplete."""
+
+    @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
+    def share_has_files(self, share: Share) -> bool:  # type: ignore[empty-body]
+        """Return False if a shared directory is missing or empty."""
+
+    @call(timeout=LONG, allow=CONTROLLER, repeatable=True)
+    def begin_share_restore(self, share: Share, size: Size) -> None:
+        """Create a shared directory if it is missing, and a hidden directory for `size` bytes of files in it."""
+
+    @call(timeout=LONG, allow=CONTROLLER)
+    def write_share(self, share: Share, parts: Parts) -> Size:  # type: ignore[empty-body]
+        """Write into the hidden directory, and return the number of extended attributes that were refused."""
+
+    @call(timeout=LONG, allow=CONTROLLER, destructive=True)
+    def end_share_restore(self, share: Share, top: Entry | None, replace: bool) -> Line:  # type: ignore[empty-body]
+        """Move the new files into the share, which gets the attributes of `top`. Without `top`, delete them. With
+        `replace`, earlier files move to a hidden directory, whose name is returned."""
 
     @call(timeout=SHORT, allow=CONTROLLER, repeatable=True)
     def keep_failure(self, uuid: Uuid, exits: Exits) -> None:

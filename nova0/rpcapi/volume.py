@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from nova0.mesh.streams.files import FileOffer
 from nova0.mesh.surface import CONTROLLER, HOST, LONG, NORMAL, SHORT, Surface, call
-from nova0.objects.backup import Bitmaps
+from nova0.objects.backup import Bitmaps, DiskOffer
 from nova0.objects.fields import Name, Size, Uuid
 from nova0.objects.image import ImageRef
 from nova0.objects.recovery import SnapshotIds, VolumeCopies
@@ -91,6 +91,11 @@ class VolumeAPI(Surface):
         Progress: {"percent": ...}. Raises FileIncomplete (a new offer resumes the transfer, and `drop_copy` removes the
         partial file), ImageUnusable if the file refers to another file or is too large, and VolumeError if the volume
         is in use."""
+
+    @call(timeout=LONG, allow=CONTROLLER, repeatable=True, destructive=True)
+    def restore(self, volume: Volume, copy_id: Uuid, offer: DiskOffer) -> None:
+        """Do the same as `take_copy` with a disk of a backup, and write it only once. After FileIncomplete, a new offer
+        starts again."""
 
     @call(timeout=NORMAL, allow=CONTROLLER, repeatable=True)
     def drop_copy(self, volume: Volume, copy_id: Uuid) -> None:

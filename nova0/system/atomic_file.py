@@ -49,7 +49,11 @@ def writing(path: Path, mode: int = 0o600, *, sync: bool = True, replace: bool =
     handle, temporary = tempfile.mkstemp(dir=path.parent, prefix=f".{path.name}.", suffix=".new")
     try:
         with os.fdopen(handle, "wb") as file:
-            os.fchmod(file.fileno(), mode)
+            try:
+                os.fchmod(file.fileno(), mode)
+            except OSError:  # exFAT and some network mounts have no modes, and `mkstemp` has already asked for 0600.
+                if mode != 0o600:
+                    raise
             yield file
             file.flush()
             if sync:
@@ -153,8 +157,16 @@ def sync_folder(folder: Path) -> None:
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(descriptor)
+    except OSError as error:
+        if error.errno not in (errno.EINVAL, errno.ENOTSUP):  # Some network file systems cannot sync a directory.
+            raise
     finally:
         posix.close(descriptor)  # gevent's os.close defers that of a folder, by a table that threads confuse
+
+
+def is_readable_by_others(path: Path) -> bool:
+    """Return whether the modes of a file and its directory let other users read it, as on exFAT. Raise OSError."""
+    return bool(path.stat().st_mode & 0o044 and path.parent.stat().st_mode & 0o011)
 
 
 def is_full(error: BaseException) -> bool:

@@ -10,6 +10,7 @@ _DNF_NAMES = {
     "dnsmasq-base": "dnsmasq",
     "iproute2": "iproute iproute-tc",
     "ipxe-qemu": "ipxe-roms-qemu",
+    "libguestfs0": "libguestfs libguestfs-xfs",
     "libvirt-daemon": "libvirt-daemon-kvm",
     "libvirt-daemon-system": "libvirt-daemon-kvm",
     "mount": "util-linux",

@@ -46,6 +46,7 @@ REQUEST_INTERVAL_S, SAMPLE_INTERVAL_S = 0.05, 0.25
 class Run:
     seconds: float = 0.0
     extra_mib: float = 0.0
+    peak_disk_bytes: int = 0  # The file system's use has grown by this much at its peak.
     latencies: list[float] = field(default_factory=list)
     cpu: Counter[str] = field(default_factory=Counter)
 
@@ -101,6 +102,7 @@ class Bench:
             with suppress(OSError), file.open("rb") as opened:
                 os.posix_fadvise(opened.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         result, before, start, sampled = Run(), processes(), time.perf_counter(), 0.0
+        used_bytes = shutil.disk_usage(self.work).used
         seen, idle_bytes = dict(before), sum(one[2] for one in before.values())
         with subprocess.Popen(command, env=self.environment, stdout=subprocess.DEVNULL) as process:
             while process.poll() is None:
@@ -112,6 +114,7 @@ class Bench:
                     seen |= (present := processes())
                     extra_mib = (sum(one[2] for one in present.values()) - idle_bytes) / MIB
                     result.extra_mib, sampled = max(result.extra_mib, extra_mib), time.perf_counter()
+                result.peak_disk_bytes = max(result.peak_disk_bytes, shutil.disk_usage(self.work).used - used_bytes)
                 time.sleep(REQUEST_INTERVAL_S)
         if process.returncode:
             raise SystemExit(f"bench: {' '.join(command)} failed")
@@ -178,18 +181,21 @@ class Bench:
         run("qemu-img", "compare", "-U", *copies, timeout_s=TIMEOUT_S)
 
         timings = {
-            "First backup": (first, 1.0),
+            "First backup": (first, 0.9),
             "Backup after 1 % has changed": (later, 0.2),
             "Restore": (restore, 1.0),
         }
         rows = [ratio(name, [one.seconds for one in runs], "s", goal) for name, (runs, goal) in timings.items()]
         memory = f"{first[0].extra_mib:.0f} MiB, and {small.extra_mib:.0f} MiB for 1 GiB"
+        extra_disk_mib = max(0, ours.peak_disk_bytes / MIB - (size_gib << 10))
+        fits = "met" if extra_disk_mib <= 0.05 * (size_gib << 10) + 256 else "missed"
         is_bounded = first[0].extra_mib <= min(200, 1.1 * small.extra_mib)
         return [
             *("| Measurement | nova0 | Compared with | Ratio | Goal |", "|---|---|---|---|---|"),
             *rows,
             ratio("Size of the repository", sizes, "GiB", 1.1),
             ratio("99th percentile of a server list, against an idle cloud", [first[0].p99_ms, idle.p99_ms], "ms", 3),
+            f"| Extra disk space of the restore | {extra_disk_mib:.0f} MiB | | | at most 5 % and 256 MiB: {fits} |",
             f"| Extra memory | {memory} | | | the same, at most 200 MiB: {'met' if is_bounded else 'missed'} |",
             *("", "| CPU seconds | nova0 | restic |", "|---|---|---|"),
             *(

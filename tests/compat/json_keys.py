@@ -445,9 +445,15 @@ def _volumes(cli: Scenario) -> None:
         backup-plan
         usage --all
     """)
+    Path("shared").mkdir()
+    Path("shared/notes").write_text("text")
+    cli.each(f"share create saved {os.path.abspath('shared')} --host lab1\nshare set saved --backup")
     [own], whole = cli.json("backup-plan"), cli.json("backup-plan add --all --to nightly --encrypt --test-every 0")
     for plan in (own["id"], whole["id"]):
         cli.each(f"backup-plan run {plan}\nbackup-plan set {plan} --keep 2\nbackup-plan show {plan}")
+    backup = cli.json("backup list")["backups"][0]["name"]
+    cli.each(f"backup protect {backup}\nbackup unprotect {backup}")
+    cli.each("backup files --share saved\nbackup fetch --share saved /notes\nshare rm saved")
     cli.each("backup-plan\nbackup-plan restore web --list\nbackup-plan restore web --yes")
     cli.json(f"backup-plan rm {cli.json('backup-plan add --volume data')['id']}")
 

@@ -13,13 +13,13 @@ from functools import partial
 
 import pytest
 
-from nova0.cli.backups import maintenance
-from nova0.cli.backups.repository import Repository
 from nova0.cli.cloud import aws
 from nova0.cli.failure import Failure
 from nova0.cli.machine import processes
 from nova0.cli.output import Progress
 from nova0.controller.backups.runner import WORKER
+from nova0.repository import maintenance
+from nova0.repository.repository import Repository
 from tests import alert_receivers, ceph
 from tests.faults.lab import boot, download, tracebacks, upload
 from tests.faults.test_controllers import Lab, leader_among
@@ -31,7 +31,7 @@ pytestmark = pytest.mark.once
 SOONER = alert_receivers.SOONER | {
     "nova0.controller.backups.runner": "POLL_INTERVAL_S = 0.5",
     "nova0.controller.compute.backup_health": "CATCH_UP_S = 0",
-    "nova0.cli.backups.s3_storage": "MAX_ATTEMPTS = 1",
+    "nova0.repository.s3_storage": "MAX_ATTEMPTS = 1",
 }
 
 ONLY_THE_NEWEST = ("--keep-daily", "0", "--keep-weekly", "0", "--keep-monthly", "0")
@@ -40,7 +40,7 @@ ONLY_THE_NEWEST = ("--keep-daily", "0", "--keep-weekly", "0", "--keep-monthly", 
 @pytest.fixture
 def lab(tmp_path):
     ageing = f"import os; KEEP_ALL_HOURS *= not os.path.exists('{tmp_path}/aged')"
-    overrides = alert_receivers.overriding(tmp_path, SOONER | {"nova0.cli.backups.retention": ageing})
+    overrides = alert_receivers.overriding(tmp_path, SOONER | {"nova0.repository.retention": ageing})
     made = FakeMachine(tmp_path / "lab1", **overrides)
     try:
         made.run("up", "--daemon", "--port", made.port)
@@ -412,7 +412,10 @@ def test_a_restore_on_the_same_machine_and_a_promotion_keep_the_current_plan(lab
         wait_for_loss(second)
         second.run("standby", "promote", "--yes")
         second.run("backup-plan", "run")
-        assert second.json("backup-plan", "show")["time"] == "04:30" and len(list(tmp_path.glob("*/backups/*"))) == 1
+        assert (
+            second.json("backup-plan", "show")["time"] == "04:30"
+            and len(list(tmp_path.glob("*/backups/*.sealed"))) == 1
+        )
         assert "are kept" in second.run("backup-plan", "rm", plan["id"]).stdout
     finally:
         second.kill()

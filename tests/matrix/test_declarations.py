@@ -50,7 +50,7 @@ ACTIONS_OF_COMMANDS = {
     **{name: name for name in ("rebuild", "rescue", "unrescue", "shelve", "unshelve")},
 }
 OTHER_COMMANDS = {
-    NO_SERVER: "import backup-test guests-release",
+    NO_SERVER: "import backup-test backup-files backup-fetch guests-release",
     SAME_AS_EXEC: "shell ssh tunnel console vnc screenshot",
     ONLY_RECORDS: "balancer-add balancer-create balancer-remove firewall-add firewall-list net-trace schedule-explain "
     "snapshot-list snapshot-show trace volume-backups volume-show volume-snapshot-list",

@@ -6,14 +6,15 @@ from functools import partial
 import msgspec
 from nova0.agents.capture import CaptureAgent
 from nova0.agents.recovery import RecoveryAgent
+from nova0.agents.share_files import ShareFilesAgent
 
-from nova0.cli.backups.client import Client
 from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Topic
 from nova0.controller.db.transfer import copying
 from nova0.controller.recovery.catalog import StoreCatalog
 from nova0.mesh.codec import codecs_of
 from nova0.objects.recovery import Difference
+from nova0.processes.backups.client import Client
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.volume import VolumeAPI
 from tests.operations.world import HOSTS, World
@@ -30,7 +31,8 @@ class Node:
         self.world.crashes.join()
         context, (topic, method) = self.world.conductor.controller.context, name.split(".")
         stubs = partial(context.bus.stub, ComputeAPI), partial(context.bus.stub, VolumeAPI)
-        agent = RecoveryAgent(context) if topic == "recovery" else CaptureAgent(StoreCatalog(context), *stubs)
+        agents = RecoveryAgent(context), ShareFilesAgent(context), CaptureAgent(StoreCatalog(context), *stubs)
+        agent = next(one for one in agents if one.topic == topic)
         typed = codecs_of(type(agent))[method].unpack_arguments(msgspec.msgpack.encode(arguments))
         return msgspec.msgpack.decode(msgspec.msgpack.encode(getattr(agent, method)(**typed)))
 

@@ -9,10 +9,6 @@ import gevent
 import pytest
 from msgspec.structs import replace
 
-from nova0.cli.backups import copies as client_copies
-from nova0.cli.backups import restoring, staging_area
-from nova0.cli.backups.boot_test import Outcome, boot_test
-from nova0.cli.backups.repository import block_name
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
 from nova0.controller.data_files import staging
@@ -27,6 +23,10 @@ from nova0.host.volumes.volumes import Volumes
 from nova0.objects import oci
 from nova0.objects.backup_copy import TEST_PROJECT
 from nova0.objects.errors import DriverError, ImageUnusable, NoSpace, VolumeError
+from nova0.processes.backups import copies as client_copies
+from nova0.processes.backups import restoring, staging_area
+from nova0.processes.backups.boot_test import Outcome, boot_test
+from nova0.repository.repository import block_name
 from nova0.system import free_space
 from tests.operations import checker
 from tests.operations.client import HOST
@@ -230,10 +230,10 @@ def test_obstacles_are_not_tested_and_damage_fails(world, backups, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(FakeDriver, "start", refuse)
         not_tested("could not be restored and started")
-    world.only()
-    not_tested("no host has capacity")
     backups.storage.write(block_name(manifest.servers[server].disks["vda"].blocks[0]), b"flipped")
     assert outcome_of(world, backups, server).result == "failed" and everything(world) == before
+    world.only()
+    not_tested("no host has capacity")
 
 
 @pytest.mark.parametrize(
@@ -241,7 +241,7 @@ def test_obstacles_are_not_tested_and_damage_fails(world, backups, monkeypatch):
     [
         (FakeDriver, "start", DriverError, "the guest did not start"),
         (FakeDriver, "define", ImageUnusable, "could not restore the disks"),
-        (Volumes, "take_copy", VolumeError, "could not restore the disks"),
+        (Volumes, "restore", VolumeError, "could not restore the disks"),
     ],
 )
 def test_a_copy_that_a_host_cannot_restore_or_start_has_failed(

@@ -5,9 +5,6 @@ import shutil
 import gevent
 import pytest
 
-from nova0.cli.backups import restoring, saving
-from nova0.cli.backups.client import Capture
-from nova0.cli.backups.repository import Repository, block_name
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
 from nova0.controller.hosts import retry
@@ -19,6 +16,9 @@ from nova0.host.backup import captures, sources
 from nova0.mesh.errors import MeshError
 from nova0.objects.backup import Bitmaps, Extent
 from nova0.objects.errors import CaptureInterrupted, NoSpace
+from nova0.processes.backups import restoring, saving
+from nova0.processes.backups.client import Capture
+from nova0.repository.repository import Repository, block_name
 from tests.operations import checker
 from tests.operations.client import HOST
 from tests.operations.recovery import client, differences, set_doubt
@@ -158,7 +158,7 @@ def test_a_backup_that_meets_a_damaged_block_reads_the_whole_disk_again(world, r
             is_incremental.append(bool(arguments["bitmaps"].since))
         return real_ask(capture, method, *more, **arguments)
 
-    def write(size, extents, base):
+    def write(size, extents, base, _waiting):
         """Change a part of the damaged block, as an increment does. The simulated disks have no bitmaps."""
         return real_write(size, [Extent(0, 1, b"x")], disk) if is_incremental[-1] else real_write(size, extents, base)
 
@@ -277,7 +277,7 @@ def test_an_operation_or_a_full_disk_interrupts_a_copy(world, repository, monkey
             capture.wait(print)
 
 
-def test_a_restore_names_a_lost_relation_and_a_dependency_on_another_host(world, repository, capsys):
+def test_a_restore_names_a_lost_relation_and_a_dependency_on_another_host(world, repository):
     def expose(server):
         body = {"exposed_port": {"server_id": server, "port": 80, "host_port": 8080}}
         assert world.request("POST", "/nova0/v1/exposed-ports", body).ok
@@ -294,18 +294,21 @@ def test_a_restore_names_a_lost_relation_and_a_dependency_on_another_host(world,
     run = restoring.DiskRestore(client(world), repository, world.controller_dir, Progress(quiet=True))
     run.one(None, "server", server)
     assert run.results[0]["error"] is None and "port 80:8080 is not restored" in " ".join(run.results[0]["notes"])
-    assert f"depends on volume data on {volume_host}" in capsys.readouterr().err
+    assert f"depends on volume data on {volume_host}" in run.warnings[0]
 
 
-def test_a_restore_names_the_running_server_that_still_uses_a_lost_volume(world, repository, capsys):
+def test_a_restore_names_the_running_server_that_still_uses_a_lost_volume(world, repository):
     volume = world.new_volume()
     [(host,)] = world.sql("SELECT host FROM volume")
     attach(world, server := world.boot(host=min(set(HOSTS) - {host})), volume)
     back_up(world, repository)
     world.kill(host)
     world.fence(host)
-    assert restore(world, repository) == {volume: None}
-    assert f"server {world.show(server)['name']} is still connected to the lost copy" in capsys.readouterr().err
+    world.history.clear()
+    (run := restoring.DiskRestore(client(world), repository, world.controller_dir, Progress(quiet=True))).everything(
+        None
+    )
+    assert f"server {world.show(server)['name']} is still connected to the lost copy" in run.warnings[0]
     world.do(server, "os-stop")
     world.do(server, "os-start")
     world.heal()

@@ -2,12 +2,17 @@
 
 import pytest
 
-from nova0.cli.backups import restoring
-from nova0.cli.backups.exporting import Export
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
+from nova0.controller.data_files import staging
+from nova0.host.virt.fake import FakeDriver
+from nova0.mesh.errors import UnknownMethod
 from nova0.objects.backup import Item
-from nova0.objects.errors import VolumeError
+from nova0.objects.errors import DriverError, VolumeError
+from nova0.processes.backups import restore_space, restoring
+from nova0.processes.backups.exporting import Export
+from nova0.repository.repository import block_name
+from nova0.system import free_space
 from tests.operations import checker
 from tests.operations.recovery import client
 from tests.operations.test_crash_matrix import VICTIMS
@@ -41,7 +46,7 @@ def replace(world, repository, server):
 def test_a_failed_volume_returns_everything_to_the_old_data(world, repository, server, rollback_fails):
     def on_point(moment, what, host):
         calls.extend([what] * (moment == "before"))
-        if (what == "take_copy" and moment == "before" and calls.count(what) == 2) or (
+        if (what == "restore" and moment == "before" and calls.count(what) == 2) or (
             what == "revert" and rollback_fails
         ):
             raise VolumeError("the pool has failed")
@@ -124,3 +129,59 @@ def test_a_name_that_has_passed_to_another_resource_changes_nothing(world, repos
     with pytest.raises(Failure, match=f"{old}, which no longer exists"):
         restore("site")
     rename(new, "site-new")  # The checker finds a server's data by its first name.
+
+
+def test_a_block_that_turns_out_damaged_leaves_the_old_data_and_is_named(world, repository, server):
+    [id] = repository.manifest(repository.names()[0]).servers[server].disks["vda"].blocks.values()
+    (repository.path / block_name(id)).write_bytes(b"flipped")
+    before = disk(world, server)
+    assert f"{id} is missing or damaged" in replace(world, repository, server)
+    assert (disk(world, server), world.show(server)["status"]) == (before, "ACTIVE")
+    (repository.path / block_name(id)).unlink()
+    with repository.reading():
+        assert "blocks of these disks are missing" in replace(world, repository, server) and not world.history
+
+
+def test_a_restore_stores_no_copy_on_the_controller_unless_a_host_is_too_old(world, repository, server):
+    def on_point(moment, what, host):
+        if moment == "before" and what in ("restore", "restore_disk", "take_copy", "receive_disk"):
+            files[what] = any(
+                one.is_file() and not one.suffix for one in staging.directory(world.controller_dir).iterdir()
+            )
+            if is_old and what.startswith("restore"):
+                raise UnknownMethod(f"{host} has no method {what}")
+
+    world.on_point = on_point
+    for is_old in (False, True):
+        files = {}
+        disk(world, server).write_text("newer")
+        assert replace(world, repository, server) is None and server in disk(world, server).read_text()
+        assert files.get("take_copy") == files.get("receive_disk") == (is_old or None)
+        assert is_old or files == {"restore": False, "restore_disk": False}
+
+
+def test_a_backup_warns_of_a_server_that_its_host_could_not_restore(world, repository, server, monkeypatch):
+    manifest = repository.manifest(repository.names()[0])
+    assert restore_space.warnings(client(world), manifest) == []
+    with monkeypatch.context() as patch:
+        patch.setattr(free_space, "reserve_of", lambda total: total)
+        [warning] = restore_space.warnings(client(world), manifest)
+        assert "could not be restored while it exists" in warning and "space for the restore" in warning
+        assert "iB are free" in replace(world, repository, server) and not world.history
+
+
+def test_a_server_whose_data_is_restored_but_that_does_not_start_is_reported_as_such(world, repository, monkeypatch):
+    def refuse(*_):
+        raise DriverError("the directory of share data does not exist")
+
+    server = world.boot()
+    back_up(world, repository)
+    world.do(server, "forceDelete")
+    world.history.clear()
+    run = restoring.DiskRestore(client(world), repository, world.controller_dir, Progress(quiet=True))
+    with monkeypatch.context() as patch:
+        patch.setattr(FakeDriver, "start", refuse)
+        run.one(None, "server", server)
+    assert "DID NOT START" in (line := restoring.describe(run.results[0])) and "--hard" in line
+    world.do(server, "reboot", {"type": "HARD"})
+    assert world.show(server)["status"] == "ACTIVE"

@@ -1,10 +1,15 @@
 """The plans for the whole cloud and a server's restore points, in Chromium."""
 
 import re
+import shutil
+import tempfile
+from pathlib import Path
 
+import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
 
+from tests.ui.test_home_lab import create_share
 from tests.ui.test_owner import PHONE
 from tests.waiting import wait_until
 
@@ -50,3 +55,33 @@ def test_a_projects_plan_says_that_a_backup_replaces_the_oldest_before_it_runs(c
     assert runs() == []
     tab.answer()
     wait_until(runs)
+
+
+@pytest.mark.root
+def test_a_share_is_marked_and_a_file_is_downloaded_from_its_backup(cloud, visit, tmp_path):
+    server, tab = cloud.running("notes"), visit()
+    share = Path(tempfile.mkdtemp(dir="/srv"))
+    try:
+        (share / "photos").mkdir()
+        (share / "photos/<b>one.jpg").write_text("picture")
+        create_share(cloud, "album", share)
+        tab.go("shares")
+        tab.click("Include in backups", tab.row("album"))
+        expect(tab.row("album")).to_contain_text("Included")
+        plan = cloud.controller.json("backup-plan", "add", "--all", "--to", str(tmp_path / "usb"), "--test-every", "0")
+        started = cloud.ask(
+            "POST", f"/nova0/v1/cloud-backup-plans/{plan['id']}/run", {"backup_job": {"kind": "backup"}}
+        )
+        job = f"/nova0/v1/backup-jobs/{started['backup_job']['id']}"
+        wait_until(lambda: cloud.ask("GET", job)["backup_job"]["finished_at"], timeout_s=120)
+    finally:
+        shutil.rmtree(share)
+    tab.click("Restore points", tab.row("album"))
+    tab.click("Files", tab.row("album"))
+    tab.page.get_by_role("link", name="photos").click()
+    with tab.page.expect_download() as saved:
+        tab.click("Download", tab.row("<b>one.jpg"))
+    assert Path(saved.value.path()).read_text() == "picture" and not Axe().run(tab.page).response["violations"]
+    tab.go(f"servers/{server}")
+    expect(tab.card("Backups")).to_contain_text("Restore points: ")
+    expect(tab.card("Backups")).not_to_contain_text("No backups yet")

@@ -39,8 +39,8 @@ MADE = {
     "nova0/host/virt/vmware/cluster.py": 1,  # This is the operator's datastore_regex.
     "nova0/host/virt/vmware/options.py": 1,  # This validates the same option.
     "nova0/host/virt/libvirt/pci/options.py": 2,  # The operator writes them, and they see only PCI addresses.
-    "nova0/cli/backups/s3_storage.py": 1,  # This is the constant pattern of a repository's files.
-    "nova0/replica/backup_directory.py": 1,  # This is the same pattern.
+    "nova0/repository/s3_storage.py": 1,  # This is the constant pattern of a repository's files.
+    "nova0/repository/directory.py": 1,  # This is the same pattern.
     "nova0/objects/fields.py": 1,  # of the parts of an address
 }
 LINES = {"nova0/host/image/tiny/packages.py"}  # reads apt's answer to the machine that builds an image

@@ -7,12 +7,13 @@ import tempfile
 from contextlib import closing
 from pathlib import Path
 
-from nova0.cli.backups import maintenance, plan_test
-from nova0.cli.backups.repository import Repository
 from nova0.cli.output import Progress
 from nova0.controller.compute import metrics
 from nova0.controller.compute.usage_history import archive, samples
 from nova0.controller.identity.credentials import Vault
+from nova0.processes.backups import plan_test
+from nova0.repository import maintenance
+from nova0.repository.repository import Repository
 from tests import alert_receivers
 from tests.upgrade.cloud import lost
 from tests.waiting import wait_until

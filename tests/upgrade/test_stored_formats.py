@@ -13,14 +13,14 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from nova0.cli.backups import maintenance
-from nova0.cli.backups.repository import Repository
 from nova0.cli.output import Progress
 from nova0.controller.db.backends import factory
 from nova0.controller.recovery import archive
 from nova0.mesh.calls.journal import Journal
 from nova0.mesh.errors import JoinRefused
 from nova0.mesh.trust.tokens import TokenStore
+from nova0.repository import maintenance
+from nova0.repository.repository import Repository
 from tests.machine import Machine
 from tests.unit.cli.test_backup_repository import KEY, add, block_of
 from tests.upgrade import fixture

@@ -5,7 +5,7 @@ import platform
 
 import pytest
 
-from tests import alert_receivers
+from tests import alert_receivers, destinations
 from tests.vm.mixed_lab import MixedLab
 from tests.waiting import wait_until
 
@@ -29,7 +29,8 @@ def boot_disk(path, ruins_itself):
 def lab(switch, capability_cache, tiny_image, root_filesystems, tmp_path_factory):
     lab = MixedLab(switch, capability_cache, tiny_image.manifest.parent, hosts=1, drivers="libvirt,lxc")
     lab.backups = tmp_path_factory.mktemp("backups")
-    sooner = {"nova0.cli.backups.boot_test": "boot_test.__defaults__ = (45.0,)"}  # This is a plan's timeout.
+    sooner = {"nova0.processes.backups.boot_test": "boot_test.__defaults__ = (45.0,)"}  # This is a plan's timeout.
+    lab.options |= destinations.guestfs_variables(optional=True)
     lab.options |= alert_receivers.overriding(tmp_path_factory.mktemp("sooner"), sooner)
     try:
         lab.start()
@@ -84,6 +85,15 @@ def test_one_disk_returns_as_a_volume_from_which_a_file_is_fetched(lab):
     lab.do("volume", "attach", "old-root", "vm")
     mount = "while [ ! -b /dev/vdb ]; do usleep 100000; done; mount -t ext4 /dev/vdb /mnt"
     assert lab.shell("vm", f"{mount} && cat /mnt/root/file; umount /mnt") == "saved"
+
+
+def test_single_files_are_fetched_from_a_machine_a_container_and_its_volume(lab):
+    def fetch(*words):
+        return lab.nova0("lab1", "backup", "fetch", *words, "-", "--from", str(lab.backups), timeout_s=600).strip()
+
+    assert fetch("box", "/root/file") == "saved"
+    destinations.guestfs_variables()
+    assert fetch("box", "/srv/data/file") == fetch("vm", "/root/file") == "saved"
 
 
 @pytest.mark.skipif(platform.machine() != "x86_64", reason="the boot sector is for a PC's BIOS")

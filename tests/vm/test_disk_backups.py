@@ -3,6 +3,7 @@
 import json
 import shutil
 import zlib
+from contextlib import contextmanager
 
 import pytest
 
@@ -17,6 +18,7 @@ from tests.waiting import wait_until
 
 pytestmark = pytest.mark.root
 MIB = 1 << 20
+CHANGED_BYTES = 40 * MIB  # A host sends each changed block of 4 MiB whole, and a write changes one or two of each disk.
 SECRET = "a-secret-on-the-encrypted-volume"
 DEVICES = "/dev/vdb /dev/vdc /dev/vdd"  # These are an ephemeral disk, a volume and an encrypted volume.
 SUMS = f"echo 3 > /proc/sys/vm/drop_caches; for f in /root/data {DEVICES}; do head -c 6291456 $f | md5sum; done"
@@ -36,6 +38,7 @@ def cloud(real, tmp_path_factory):  # noqa: F811
         real.wait_idle()
     real.ssh("while [ ! -b /dev/vdd ]; do usleep 100000; done")
     write(real, "/dev/urandom", 0, 96)
+    real.ssh("for n in $(seq 64 127); do dd if=/root/data of=/dev/vdc bs=1M count=1 seek=$n; done; sync")
     real.ssh(f"echo {SECRET} | dd of=/dev/vdd conv=fsync")
     return real
 
@@ -50,17 +53,30 @@ def back_up(cloud, *more):
     return json.loads(cloud.nova0("backup", "--all", str(cloud.backups), "--json", *more))["read_bytes"]
 
 
+@contextmanager
+def unreadable_blocks(cloud):
+    """Empty the stored blocks for a while. A backup that read one would set it aside, and read the whole disk."""
+    blocks = {file: file.read_bytes() for file in cloud.backups.glob("blocks/*/*")}
+    for file in blocks:
+        file.write_bytes(b"")
+    yield
+    assert not list(cloud.backups.glob("blocks/*/*.damaged"))
+    for file, data in blocks.items():
+        file.write_bytes(data)
+
+
 @pytest.mark.supports("libvirt", "backup")
 def test_later_backups_read_only_changes_and_a_deleted_server_returns(cloud):
-    assert back_up(cloud) > 24 * MIB
+    assert back_up(cloud) > 88 * MIB
     write(cloud, "/dev/urandom", 63, 2)
     write(cloud, "/dev/zero", 10, 2)
     cloud.ssh("blkdiscard -o 1048576 -l 1048576 /dev/vdc")
-    assert 0 < back_up(cloud) < 5 * MIB
+    with unreadable_blocks(cloud):
+        assert 0 < back_up(cloud) < CHANGED_BYTES
     write(cloud, "/dev/urandom", 5, 1)
     sums = cloud.ssh(SUMS)
     assert len(set(sums.splitlines())) == 4
-    assert 0 < back_up(cloud, "--verify", "--prune", "1") < 5 * MIB
+    assert 0 < back_up(cloud, "--verify", "--prune", "1") < CHANGED_BYTES
     assert not any(SECRET.encode() in zlib.decompress(file.read_bytes()) for file in cloud.backups.glob("blocks/*/*"))
     restore = ("restore", str(cloud.backups), "--server", "one")
     assert "never overwrites" in cloud.lab.refusal("lab1", *restore)
@@ -77,7 +93,7 @@ def test_bitmaps_outlive_a_stop_and_an_export_equals_the_backup(cloud, tmp_path)
     host = cloud.do(cloud.server, "os-stop")[HOST]
     info = json.loads(run("qemu-img", "info", "--output=json", str(cloud.disk(host, cloud.server))))
     assert len(info["format-specific"]["data"]["bitmaps"]) == 2
-    assert 0 < back_up(cloud) < 5 * MIB
+    assert 0 < back_up(cloud) < CHANGED_BYTES
     assert back_up(cloud) == 0
     for device in ("vda", "vdb", "vdc"):
         live, saved = str(tmp_path / f"{device}-live"), str(tmp_path / f"{device}-saved")
@@ -89,7 +105,7 @@ def test_bitmaps_outlive_a_stop_and_an_export_equals_the_backup(cloud, tmp_path)
     assert "is encrypted" in cloud.lab.refusal("lab1", "export", "--volume", "locked", str(tmp_path / "locked"))
     cloud.do(cloud.server, "os-start")
     write(cloud, "/dev/urandom", 21, 1)
-    assert 0 < back_up(cloud) < 5 * MIB
+    assert 0 < back_up(cloud) < CHANGED_BYTES
 
 
 @pytest.mark.full
@@ -135,14 +151,11 @@ def test_the_whole_cloud_returns_on_new_machines(cloud):
     write(cloud, "/dev/urandom", 30, 1)
     sums = cloud.ssh(SUMS)
     back_up(cloud)
-    home = cloud.backups / ".home"  # The user's ssh key is not part of the cloud.
-    shutil.copytree(cloud.controller_dir / ".ssh", home)
     lab.nova0("lab1", "destroy", "--force", "--purge", "--yes", timeout_s=300)
     lab.nova0("lab2", "leave", "--without-controller", "--delete-volumes", "--purge", "--yes", timeout_s=300)
     for directory in cloud.host_dirs.values():
         shutil.rmtree(directory, ignore_errors=True)
     cloud.nova0("restore", str(cloud.backups), "--yes")
-    shutil.copytree(home, cloud.controller_dir / ".ssh")
     cloud.nova0("node", "rekey")
     cloud.nova0("up", "--daemon")
     cloud.nova0("fence", "lab2")

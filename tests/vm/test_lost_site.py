@@ -33,8 +33,8 @@ def checksums(lab):
 
 
 def test_the_destination_and_the_key_bring_back_a_machine_and_a_container(lab, tmp_path):
-    def follow(drill):
-        text = drill_text("backup.md", drill).replace("https://s3.example.org", lab.gateway.url)
+    def follow(page, drill):
+        text = drill_text(page, drill).replace("https://s3.example.org", lab.gateway.url)
         lines = [line.partition(" #")[0].replace("key.txt", str(tmp_path / "key")) for line in text.splitlines()]
         return "".join(lab.do(*line.partition("nova0 ")[2].split()) for line in lines if line.startswith("sudo"))
 
@@ -44,13 +44,11 @@ def test_the_destination_and_the_key_bring_back_a_machine_and_a_container(lab, t
     for name, files in FILES.items():
         lab.shell(name, f"for file in {files}; do head -c 5000000 /dev/urandom > $file; done; sync")
     before, state = checksums(lab), lab.first.state_dir
-    (tmp_path / "key").write_text(follow("plan in S3"))
+    (tmp_path / "key").write_text(follow("backup-destinations.md", "plan in S3"))
     assert "2 passed, 0 failed, 0 not tested" in lab.do("backup-plan", "run", "--test")
     assert sorted(one["name"] for one in json.loads(lab.do("ps", "--all", "--json"))) == ["box", "vm"]
 
-    shutil.copytree(state / ".ssh", tmp_path / "ssh")  # The user's ssh key is not part of the cloud.
     lab.do("destroy", "--force", "--purge", "--yes")
     shutil.rmtree(state, ignore_errors=True)
-    follow("lost site")
-    shutil.copytree(tmp_path / "ssh", state / ".ssh", dirs_exist_ok=True)
+    follow("backup.md", "lost site")
     assert checksums(lab) == before

@@ -1,1 +1,1 @@
-"""Backs up the disks of servers and volumes. See docs/how-to/backup.md."""
+"""Handles the arguments, prompts and output of the commands for backups. nova0.processes.backups does the work."""

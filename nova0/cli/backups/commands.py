@@ -10,19 +10,21 @@ from functools import partial
 from pathlib import Path
 from typing import Any, TextIO
 
-from nova0.cli import asking
-from nova0.cli.backups import maintenance, saving
-from nova0.cli.backups.client import Client
+from nova0.cli import asking, terminal
 from nova0.cli.backups.destinations import Opener
-from nova0.cli.backups.repository import Repository
-from nova0.cli.backups.restoring import DiskRestore
 from nova0.cli.cluster import controllers
 from nova0.cli.failure import Failure
 from nova0.cli.machine import mesh_door, settings
 from nova0.cli.output import Progress, Result, Rows, counted, say
-from nova0.cli.store import access
+from nova0.controller.db import access
+from nova0.deprecation import warn_user
 from nova0.mesh.errors import MeshError
 from nova0.objects.backup import Item
+from nova0.processes.backups import restore_points, restoring, saving
+from nova0.processes.backups.client import Client
+from nova0.processes.backups.restoring import DiskRestore
+from nova0.repository import destination, maintenance
+from nova0.repository.repository import Repository
 
 
 def backup(args: argparse.Namespace) -> Result:
@@ -33,7 +35,8 @@ def backup(args: argparse.Namespace) -> Result:
     try:
         if args.all:
             repository = _save(args, opener, progress, result)
-            lines += [saving.describe(result), *result["notes"], *(f"NOT SAVED: {line}" for line in result["failed"])]
+            lines += [saving.describe(result), *result["notes"], *(f"warning: {line}" for line in result["warnings"])]
+            lines += [f"NOT SAVED: {line}" for line in result["failed"]]
         else:
             repository = opener.open(only_to_list=not (args.verify or args.prune))
         if args.verify:
@@ -44,6 +47,9 @@ def backup(args: argparse.Namespace) -> Result:
         elif args.prune:
             result["pruned"], result["freed_bytes"] = maintenance.prune(repository, args.prune)
             lines.append(f"pruned {counted(len(result['pruned']), 'backup')}, {result['freed_bytes'] / 1e6:.1f} MB")
+            lines += [f"warning: {destination.VERSIONED}"] * (not args.all and repository.storage.keeps_deleted_files())
+        if args.all or args.prune:
+            report_changes(args, repository)
     finally:
         progress.end()
         for line in () if args.json else lines:
@@ -51,10 +57,15 @@ def backup(args: argparse.Namespace) -> Result:
     code = 1 if result.get("failed") or result.get("damaged") else 0
     if not args.list:
         return Result(result, code=code)
-    result["backups"] = [maintenance.summary(repository, name) for name in reversed(repository.names())]
+    with repository.reading():
+        protected, names = repository.protected(), reversed(repository.names())
+        result["backups"] = [maintenance.summary(repository, one) | {"protected": one in protected} for one in names]
     columns = ("servers", "volumes", "failed")
     rows = [[one["name"], one["made"], *(str(len(one[key])) for key in columns)] for one in result["backups"]]
-    table = Rows(["BACKUP", "CREATED", "SERVERS", "VOLUMES", "NOT SAVED"], rows, empty=f"{path} has no backups")
+    titles = ["BACKUP", "CREATED", "SERVERS", "VOLUMES", "NOT SAVED"]
+    if protected:
+        titles, rows = [*titles, "PROTECTED"], [[*row, "yes" if row[0] in protected else "no"] for row in rows]
+    table = Rows(titles, rows, empty=f"{path} has no backups")
     return Result(result, table, code=code)
 
 
@@ -66,6 +77,7 @@ def _save(args: argparse.Namespace, opener: Opener, progress: Progress, result: 
             result["recovery_key"] = opener.new_key
             show_recovery_key(opener.new_key, sys.stderr if args.json else sys.stdout)
         result |= saving.save(client, repository, state_path, progress, images=not args.no_images)
+        result["warnings"] += destination.warnings(repository)
     return repository
 
 
@@ -75,14 +87,20 @@ def controller(args: argparse.Namespace) -> Iterator[Client]:
     access.own(state_path := settings.state_path(args))
     controllers.require_leader(args, state_path)
     with mesh_door.local_node(args, ("controller",)) as node:
-        yield Client(node)
+        yield Client(node, state_path)
+
+
+def report_changes(args: argparse.Namespace, repository: Repository) -> None:
+    """Update the restore points of the plan that uses a repository, if its controller runs on this machine."""
+    with suppress(Failure, MeshError, OSError), mesh_door.local_node(args, ("controller",)) as node:
+        restore_points.refresh(Client(node), repository)
 
 
 @contextmanager
 def connected(args: argparse.Namespace) -> Iterator[tuple[Client, Repository, Path, Progress]]:
     """Open the repository in `args.file`, and connect to the controller of its cloud on this machine."""
     repository, progress = Opener(args, args.file).open(), Progress(args.json)
-    with controller(args) as client:
+    with controller(args) as client, repository.reading():
         repository.require_cluster(cluster_of(state_path := settings.state_path(args)))
         try:
             yield client, repository, state_path, progress
@@ -100,22 +118,23 @@ def show_recovery_key(key: str, stream: TextIO) -> None:
 
 
 def restore_disks(args: argparse.Namespace) -> Result:
-    """Restore one server, one volume, or all that are lost. The exit code is 1 if any of them failed."""
-    with connected(args) as opened:
-        restore = DiskRestore(*opened)
+    """Restore one server, volume or share, or all that are lost. The exit code is 1 if any of them failed."""
+    confirm = partial(asking.confirm, yes=args.yes) if args.replace else None
+    with connected(args) as (client, repository, state_path, progress):
+        restore = DiskRestore(client, repository, state_path, progress)
         if args.disks:
+            restore_points.refresh(client, repository)
             restore.everything(args.backup)
+        elif args.share is not None:
+            restore.share(args.backup, args.share, confirm)
         else:
-            restore.one(
-                args.backup,
-                "server" if args.volume is None else "volume",
-                args.server or args.volume or "",
-                partial(asking.confirm, yes=args.yes) if args.replace else None,
-            )
+            kind = "server" if args.volume is None else "volume"
+            restore.one(args.backup, kind, args.server or args.volume or "", confirm)
+    for warning in restore.warnings:
+        warn_user(terminal.cell(warning))
     lines = [] if restore.results else ["nothing was restored, because the hosts have all servers and volumes"]
     for one in restore.results:
-        outcome = f"NOT RESTORED: {one['error']}" if one["error"] else f"restored from backup {one['backup']}"
-        lines.append("; ".join([f"{one['kind']} {one['name'] or one['id']}: {outcome}", *one["notes"]]))
+        lines.append("; ".join([f"{one['kind']} {one['name'] or one['id']}: {restoring.describe(one)}", *one["notes"]]))
     return Result({"restored": restore.results}, *lines, code=1 if any(one["error"] for one in restore.results) else 0)
 
 

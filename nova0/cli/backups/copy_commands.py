@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import argparse
 
-from nova0.cli.backups.boot_test import TIMEOUT_S, boot_test
 from nova0.cli.backups.commands import connected
-from nova0.cli.backups.restoring import DiskRestore, select
 from nova0.cli.output import Result
 from nova0.objects.backup import ROOT_DEVICE, Item
+from nova0.processes.backups.boot_test import TIMEOUT_S, boot_test
+from nova0.processes.backups.restoring import DiskRestore, select
 
 
 def restore_copy(args: argparse.Namespace) -> Result:

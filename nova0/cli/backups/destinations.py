@@ -5,86 +5,65 @@ from __future__ import annotations
 import argparse
 import getpass
 import os
-import re
 import sys
 from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
-from typing import Literal, NamedTuple
-from urllib.parse import urlsplit
 
 import msgspec
 
-from nova0.cli.backups import recovery_key
-from nova0.cli.backups.client import Client
-from nova0.cli.backups.repository import ENCRYPTED, Marker, Repository, read_marker
-from nova0.cli.backups.s3_storage import S3Storage
-from nova0.cli.backups.storage import HostStorage, Storage
 from nova0.cli.failure import Failure
 from nova0.cli.machine import settings
-from nova0.mesh import local_client
-from nova0.mesh.errors import Unreachable
-from nova0.objects.backup import MANIFESTS
+from nova0.deprecation import ModuleAliases
+from nova0.objects.backup import MANIFESTS, MARKER
 from nova0.objects.backup_plan import Access, S3Login
-from nova0.replica.backup_directory import Directory
+from nova0.processes.backups import plan_access
+from nova0.repository import destination, recovery_key
+from nova0.repository.destination import parse as parse
+from nova0.repository.directory import Directory
+from nova0.repository.repository import ENCRYPTED, Marker, Repository, read_marker
+from nova0.repository.storage import Storage
 from nova0.system import user_text
 
 MAX_KEY_FILE_BYTES = 1 << 16
-FORMS = "/DIRECTORY, HOST:/DIRECTORY, https://SERVER/BUCKET/PREFIX or s3://BUCKET/PREFIX"
+__getattr__ = ModuleAliases(
+    __name__,
+    {"Destination": "nova0.repository.destination:Destination"}
+    | {name: f"nova0.processes.backups.plan_access:{name}" for name in ("controller_client", "reopen")},
+)
 
 
-class Destination(NamedTuple):
-    """`machine` is a host's name or an S3 endpoint, which is empty for Amazon. An S3 `path` starts with the bucket."""
+def plans_here(args: argparse.Namespace) -> list[Access]:
+    """Return the plans of the controller on this machine, or nothing if the user cannot read its database."""
+    from nova0.controller.backups import plans
+    from nova0.controller.db import access
 
-    kind: Literal["directory", "host", "s3"]
-    machine: str
-    path: str
-
-    def __str__(self) -> str:
-        if self.kind == "s3":
-            return f"{self.machine or 's3:/'}/{self.path}"
-        return f"{self.machine}:{self.path}" if self.machine else self.path
+    with suppress(Failure, OSError), access.snapshot(state_path := settings.state_path(args)) as store:
+        return plans.stored_access(store, state_path)
+    return []
 
 
-def parse(text: str, endpoint: str = "") -> Destination:
-    """Raise Failure if the text is no destination. `endpoint` replaces Amazon's for an s3:// URL."""
-    is_url = re.match(r"[A-Za-z][A-Za-z0-9+]*://", text)
-    on_host = re.fullmatch(r"([A-Za-z0-9][A-Za-z0-9_.-]*):(/.*)", text)
-    if not (is_url or on_host) or os.path.isdir(text.partition("/")[0]):
-        return Destination("directory", "", str(Path(text).absolute()))
-    if on_host and not is_url:
-        return Destination("host", on_host[1], os.path.normpath(on_host[2]))
-    if text.startswith("s3://") and endpoint:
-        text = f"{endpoint.rstrip('/')}/{text.removeprefix('s3://')}"
-    # The text is not repeated, because it can contain a password.
-    found = re.fullmatch(r"(?:s3:/|(https?://[\w.:\[\]-]+))/([\w.-]{1,255}(?:/[\w.=+-]+)*)/*", text, re.ASCII)
-    with suppress(ValueError):
-        if found and urlsplit(found[1] or "").port != 0 and not {".", ".."} & set(found[2].split("/")):
-            return Destination("s3", found[1] or "", found[2])
-    raise Failure(f"the destination must have the form {FORMS}, without credentials. Mount an NFS or SMB share", code=2)
-
-
-def controller_client(state_path: Path) -> Client:
-    """Open a new connection to this machine's controller. Raise Unreachable."""
-    return Client(local_client.connect(str(state_path / "run/mesh-controller.sock")))
-
-
-def reopen(access: Access, state_path: Path) -> Repository:
-    """Open the repository of a plan, without creating anything. Raise Failure or OSError."""
-    storage = _storage(parse(access.destination), access.s3_login, state_path)
-    if (marker := read_marker(storage)) is None or marker.id != access.repository_id:
-        found = "another repository" if marker else "no repository"
-        raise Failure(f"{storage} has {found}, so nothing was written: is the plan's disk mounted?")
-    return Repository(storage, access.recovery_key, state_path / "run")
+def _default_destination(args: argparse.Namespace) -> str:
+    if len(plans := plans_here(args)) == 1:
+        return plans[0].destination
+    if plans:
+        raise Failure(f"name one of the plans' destinations: {', '.join(one.destination for one in plans)}", code=2)
+    raise Failure(
+        "name a destination, because no plan backs up the whole cloud. Only root on the controller sees such a plan",
+        code=2,
+    )
 
 
 class Opener:
     """Opens a destination for a command. Secrets come from the user, or else from a plan of this machine's cloud."""
 
-    def __init__(self, args: argparse.Namespace, text: str) -> None:
-        self.destination = parse(text, _variable("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"))
+    def __init__(self, args: argparse.Namespace, text: str | None) -> None:
+        """Without `text`, use the destination of the only plan."""
+        endpoint = "" if text is None else _variable("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL")
+        self._text = _default_destination(args) if text is None else text
+        self.destination = parse(self._text, endpoint)
         self.new_key = ""  # `create` sets this if it has made an encrypted repository.
-        self._args = args
+        self._args, self.is_new = args, False
 
     @cached_property
     def login(self) -> S3Login | None:
@@ -121,15 +100,21 @@ class Opener:
             return Repository(self._storage, "", self._lock_dir)
         return Repository(self._storage, self._key(marker), self._lock_dir)
 
-    def create(self, cluster: str, encrypt: bool | None) -> Repository:
-        """Open the repository, or create it. By default, only one in S3 is encrypted."""
-        marker = read_marker(self._storage)
+    def create(self, cluster: str, encrypt: bool | None, plan_key: str = "") -> Repository:
+        """Open the repository, or create it and prove that it works. By default, only one in S3 is encrypted.
+
+        A new repository gets `plan_key` if there is one.
+        """
+        if (marker := read_marker(self._storage)) is None:
+            destination.refuse_foreign_syntax(self._text)
         if is_abandoned := bool(marker and self._is_abandoned(marker, cluster)):
             marker = None
         if marker and encrypt is not None and encrypt != (marker.format == ENCRYPTED):
             kind = "an encrypted" if marker.format == ENCRYPTED else "an unencrypted"
             raise Failure(f"{self.destination} already has {kind} repository: choose a new destination")
-        if marker:
+        if plan_key:
+            key = plan_key
+        elif marker:
             key = self._key(marker)
         elif self._args.key_file and encrypt is False:
             raise Failure("--key-file applies only to an encrypted repository", code=2)
@@ -138,7 +123,20 @@ class Opener:
         else:
             is_encrypted = self.destination.kind == "s3" if encrypt is None else encrypt
             key = self.new_key = recovery_key.new() if is_encrypted else ""
-        return Repository.create(self._storage, cluster, key, self._lock_dir, replace=is_abandoned)
+        repository = Repository.create(self._storage, cluster, key, self._lock_dir, replace=is_abandoned)
+        self.is_new = marker is None
+        if self.is_new:
+            try:
+                destination.prove(repository)
+            except Failure:
+                with suppress(OSError):
+                    self._storage.delete(MARKER)
+                raise
+        return repository
+
+    def plan_access(self, repository_id: str) -> Access | None:
+        """Return how the plan that has this repository opens it."""
+        return next((one for one in self._plans if repository_id in one.repository_ids()), None)
 
     def access(self, repository: Repository) -> Access:
         """Return what a plan needs to open the repository again."""
@@ -153,7 +151,7 @@ class Opener:
     def _storage(self) -> Storage:
         if self.destination.kind == "directory":  # It needs no configuration.
             return Directory(Path(self.destination.path))
-        return _storage(self.destination, self.login, self._state_path)
+        return plan_access.storage_of(self.destination, self.login, self._state_path)
 
     @property
     def _lock_dir(self) -> Path | None:
@@ -162,12 +160,7 @@ class Opener:
 
     @cached_property
     def _plans(self) -> list[Access]:
-        from nova0.cli.store import access
-        from nova0.controller.backups import plans
-
-        with suppress(Failure, OSError), access.snapshot(self._state_path):
-            return plans.all_access(self._state_path)
-        return []
+        return plans_here(self._args)
 
     def _key(self, marker: Marker) -> str:
         if self._args.key_file:
@@ -178,8 +171,11 @@ class Opener:
                     f"{self.destination} is not encrypted, but the plan's backups there are: someone may have replaced "
                     "them. If you trust these backups, move them to another place"
                 )
-            if one.repository_id == marker.id:
+            if marker.id in one.repository_ids():
                 return one.recovery_key
+        for one in (one for one in self._plans if one.destination == str(self.destination) and one.recovery_key):
+            with suppress(Failure):  # The ID is damaged, or this is a disk that the plan no longer rotates.
+                return Repository(self._storage, one.recovery_key).key
         if marker.format == ENCRYPTED and sys.stdin.isatty():
             return _parsed_key(_ask(f"Recovery key of {self.destination}: "), "the input")
         return ""
@@ -198,23 +194,8 @@ class Opener:
         """Return whether an earlier attempt has left an encrypted repository that has neither a backup nor a plan."""
         if marker.format != ENCRYPTED or marker.cluster != cluster or self._args.key_file:
             return False
-        is_unused = not self._storage.sizes(MANIFESTS) and marker.id not in {one.repository_id for one in self._plans}
+        is_unused = not self._storage.sizes(MANIFESTS) and not self.plan_access(marker.id)
         return is_unused and not any(self._storage.sizes(f"blocks/{number:02x}") for number in range(256))
-
-
-def _storage(destination: Destination, login: S3Login | None, state_path: Path) -> Storage:
-    if login:
-        bucket, _, prefix = destination.path.partition("/")
-        return S3Storage(destination.machine, bucket, prefix, login)
-    if destination.kind == "directory":
-        return Directory(Path(destination.path))
-    try:
-        return HostStorage(controller_client(state_path), destination.machine, destination.path)
-    except Unreachable:
-        raise Failure(
-            f"only root on the running controller reaches {destination}. Without one, copy or mount that directory, "
-            "and give its path"
-        ) from None
 
 
 def _parsed_key(text: str, source: str) -> str:

@@ -15,9 +15,9 @@ from nova0.cli.failure import Failure
 MAX_KEPT = 1000
 _DEFAULT_KEPT = {"daily": 7, "weekly": 4, "monthly": 6}
 _CLOUD_SETTINGS = {"keep_daily": "--keep-daily", "keep_weekly": "--keep-weekly", "keep_monthly": "--keep-monthly"}
-_CLOUD_SETTINGS |= {"test_every_days": "--test-every"}
+_CLOUD_SETTINGS |= {"test_every_days": "--test-every", "download_percent": "--download-budget"}
 _CLOUD_ONLY = _CLOUD_SETTINGS | {"to": "--to", "encrypt": "--encrypt or --no-encrypt", "key_file": "--key-file"}
-_CLOUD_ONLY |= {"prune_existing": "--prune-existing"}
+_CLOUD_ONLY |= {"prune_existing": "--prune-existing", "add_disk": "--add-disk", "forget_disk": "--forget-disk"}
 
 
 class Keep(argparse.Action):
@@ -28,7 +28,7 @@ class Keep(argparse.Action):
 
 
 def add(parser: argparse.ArgumentParser) -> None:
-    parser.set_defaults(keep_last=None)
+    parser.set_defaults(keep_last=None, add_disk=None, forget_disk=None)
     parser.add_argument("--at", type=_time, metavar="HH:MM", help="time of day; a weekly plan then runs on Sundays")
     parser.add_argument(
         "--time-zone", type=_zone, metavar="ZONE", help="such as Europe/Berlin (default: this machine's)"
@@ -55,6 +55,14 @@ def add(parser: argparse.ArgumentParser) -> None:
         metavar="DAYS",
         help="days between the tests of the backups, or 0 for none (at first: 7)",
     )
+    group.add_argument(
+        "--download-budget",
+        dest="download_percent",
+        type=_budget,
+        metavar="PERCENT",
+        help="share of the repository that the tests may download in 30 days, or `unlimited` (at first: 100 in S3, "
+        "and otherwise unlimited)",
+    )
 
 
 def cloud_settings(args: argparse.Namespace) -> dict[str, Any]:
@@ -80,6 +88,10 @@ def local_zone() -> str:
         with suppress(argparse.ArgumentTypeError):
             return _zone(name.rpartition("zoneinfo/")[2])
     return "UTC"
+
+
+def _budget(text: str) -> int:
+    return 0 if text == "unlimited" else int(number.whole(1, 100_000)(text.removesuffix("%")))
 
 
 def _time(text: str) -> str:

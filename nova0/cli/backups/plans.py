@@ -13,7 +13,7 @@ from nova0.cli.cloud import workflows
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.failure import Failure, NoCloud
 from nova0.cli.output import Progress
-from nova0.objects.backup_plan import KEEP_ALL_HOURS
+from nova0.objects.backup_plan import BUDGET_DAYS, KEEP_ALL_HOURS
 
 Plan = dict[str, Any]
 CLOUD_PLANS = "/cloud-backup-plans"
@@ -70,6 +70,10 @@ def outcome(job: Plan | None) -> str:
     return f"{job['finished_at']}, {job['status']}" + f": {job['summary']}" * bool(job["summary"]) if job else "not yet"
 
 
+def job_stage(job: Plan) -> str:
+    return "" if job["finished_at"] else job["stage"] or job["status"]
+
+
 def wait(read: Callable[[], Plan], stage: Callable[[Plan], str], quiet: bool) -> Plan:
     """Show the progress until `stage` returns "", and return the last state. A restart of the controller is awaited."""
     progress, answered_at = Progress(quiet), time.monotonic()
@@ -90,3 +94,16 @@ def wait(read: Callable[[], Plan], stage: Callable[[Plan], str], quiet: bool) ->
         raise Failure("interrupted: the run continues, and this command joins it again", code=130) from None
     finally:
         progress.end()
+
+
+def downloads(plan: Plan) -> str:
+    """Describe what the tests of a plan for the whole cloud download, or return "" if its destination is local."""
+    if not (expected := plan.get("monthly_download")):
+        return ""
+    size = f", which is now {expected['bytes'] / 1e9:.2f} GB" if expected["bytes"] else ""
+    limit = "" if expected["budget_percent"] else "; --download-budget limits that"
+    return (
+        f"at most {expected['ratio']:g} times the repository's size in {BUDGET_DAYS} days{size}{limit}"
+        if expected["ratio"]
+        else "nothing"
+    )

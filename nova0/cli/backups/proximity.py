@@ -8,8 +8,8 @@ from contextlib import suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from nova0.cli.backups.destinations import Destination
 from nova0.mesh.trust.identity import joined_as
+from nova0.repository.destination import Destination
 
 _REMOTE_FILE_SYSTEMS = ("nfs", "nfs4", "cifs", "smb3", "ceph", "9p", "virtiofs", "fuse")
 
@@ -33,6 +33,11 @@ def warning(destination: Destination, state_path: Path) -> str:
     )
 
 
+def shares_disk(destination: Destination, state_path: Path) -> bool:
+    """Return whether a directory, which need not exist yet, is on the disk of the state directory."""
+    return "same disk" in warning(destination, state_path)
+
+
 def _is_this_machine(name: str) -> bool:
     with suppress(OSError):
         family, kind, _, _, address = socket.getaddrinfo(name, 0, type=socket.SOCK_DGRAM)[0]
@@ -47,7 +52,7 @@ def _file_system(path: Path) -> tuple[str, set[str]]:
     mounts = [line.split() for line in Path("/proc/self/mounts").read_text(errors="replace").splitlines()]
     above = [one for one in mounts if path.resolve().is_relative_to(one[1].replace("\\040", " "))]
     source, _, kind = max(reversed(above), key=lambda one: len(one[1]), default=["", "", ""])[:3]
-    device = path.stat().st_dev
+    device = next(one for one in (path, *path.parents) if one.exists()).stat().st_dev
     if kind == "zfs":
         return kind, {source.partition("/")[0]}
     if kind == "btrfs":  # Each subvolume has a device number of its own.

@@ -24,7 +24,7 @@ def pull_sandbox(look: Look) -> list[Finding]:
 
 
 def check(look: Look) -> list[Finding]:
-    from nova0.cli.store import access
+    from nova0.controller.db import access
     from nova0.controller.db.store import StoreUnavailable
     from nova0.controller.db.witness import StoreRefused
     from nova0.controller.image import storage

@@ -11,7 +11,7 @@ MAX_NAMED = 5
 
 
 def check(look: Look) -> list[Finding]:
-    from nova0.cli.store import access
+    from nova0.controller.db import access
     from nova0.controller.recovery import missing
 
     try:

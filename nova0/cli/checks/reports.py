@@ -18,7 +18,7 @@ MOST = 8  # troubles of one host that are shown
 
 def check(look: Look) -> list[Finding]:
     """Where no store is, or none that this user may read, of this machine alone."""
-    from nova0.cli.store import access
+    from nova0.controller.db import access
     from nova0.controller.volume.health import FAILED_POOL_REMEDY
     from nova0.mesh.trust.identity import joined_as
 
@@ -58,7 +58,7 @@ def check(look: Look) -> list[Finding]:
 
 def unbridgeable(states: list[HostState], look: Look) -> list[Finding]:
     """Say why hosts cannot bridge servers to a physical network. It is a warning only if a flat network uses that."""
-    from nova0.cli.store import access
+    from nova0.controller.db import access
 
     obstacles = [(state.host, *item) for state in states for item in state.carries.unbridgeable.items()]
     used: set[str] = set()

@@ -111,7 +111,7 @@ def _wal(path: Path) -> list[Finding]:
 
 
 def _addresses(look: Look) -> list[Finding]:
-    from nova0.cli.store import access
+    from nova0.controller.db import access
     from nova0.controller.network.routing import audit
 
     try:
@@ -127,8 +127,7 @@ def _addresses(look: Look) -> list[Finding]:
 
 def _clock(look: Look) -> list[Finding]:
     """What the store last saw of the clock against what it is now."""
-    from nova0.cli.store import access
-    from nova0.controller.db import steady_clock
+    from nova0.controller.db import access, steady_clock
     from nova0.system import clock
 
     try:

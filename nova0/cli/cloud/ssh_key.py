@@ -12,11 +12,12 @@ from pathlib import Path
 from typing import Any
 
 from nova0.cli.failure import Failure
-from nova0.cli.machine import outside, state
+from nova0.cli.machine import state
 from nova0.cli.machine.person import Person
-from nova0.system import atomic_file
+from nova0.system import atomic_file, outside
 
 COMMENT = "nova0"  # of the public key, here and in the cloud
+RESTORED = "-restored-"  # A key from a backup has this in its name if the user already has another one.
 
 
 def path_of(person: Person, state_path: Path) -> Path:
@@ -39,6 +40,17 @@ def ensure(path: Path, person: Person, state_path: Path) -> str:
     if note is not None:
         outside.remember(state_path, outside.KEY, path)
     return line
+
+
+def adopt(path: Path, person: Person, state_path: Path) -> None:
+    """Treat a key from a backup as one that nova0 has made for this cloud, so that later backups have it too."""
+    path.with_name(path.name + ".pub").unlink(missing_ok=True)
+    _write_note(path, {"public": f"{_public(path)} {COMMENT}", "used_by": []}, person)
+    ensure(path, person, state_path)
+
+
+def restored_paths(own: Path) -> list[Path]:
+    return sorted(own.parent.glob(f"{own.name}{RESTORED}*"))
 
 
 def ensure_for_client(path: Path, person: Person) -> str:

@@ -21,13 +21,13 @@ from nova0.cli.cloud import clouds, seed, ssh_key
 from nova0.cli.cloud.cloud import Cloud
 from nova0.cli.cluster import controllers, first_start, host_names, leaving
 from nova0.cli.failure import Failure, NoCloud
-from nova0.cli.machine import outside, processes, settings, start, wait
+from nova0.cli.machine import processes, settings, start, wait
 from nova0.cli.machine import role as roles
 from nova0.cli.machine.person import Person, caller
 from nova0.cli.machine.role import Role
 from nova0.cli.output import Progress
 from nova0.cli.servers import built_images
-from nova0.system import atomic_file
+from nova0.system import atomic_file, outside
 
 
 def up(args: argparse.Namespace) -> int:
@@ -66,8 +66,7 @@ def up(args: argparse.Namespace) -> int:
 
 def _say_which_store(args: argparse.Namespace, state_path: Path) -> None:
     """The operator's word on a store that a start refuses."""
-    from nova0.cli.store import access
-    from nova0.controller.db import witness
+    from nova0.controller.db import access, witness
     from nova0.controller.db.backends import factory
 
     if args.new_store and args.this_store:

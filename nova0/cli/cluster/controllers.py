@@ -57,7 +57,7 @@ def enable_failover(state_path: Path) -> bool:
 
 def check_before_joining(cluster: bytes) -> None:
     """Raise Failure, before the token is used, unless this machine can reach and use the cluster's database."""
-    from nova0.cli.store import access
+    from nova0.controller.db import access
     from nova0.controller.db.backends import factory
     from nova0.controller.failover import admission
     from nova0.controller.failover.registry import Registry

@@ -17,8 +17,8 @@ from nova0.cli.cluster import held_guests, take_down
 from nova0.cli.failure import Failure
 from nova0.cli.machine import mesh_door, processes, settings, state
 from nova0.cli.machine import role as roles
-from nova0.cli.store import access
 from nova0.config import CONF
+from nova0.controller.db import access
 from nova0.mesh.errors import MeshError
 from nova0.system.crashpoints import crash_point
 

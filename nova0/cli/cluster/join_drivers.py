@@ -21,7 +21,7 @@ def of_machine(role: Role) -> list[str]:
 
 def of_cloud(state_path: Path, role: Role) -> list[str]:
     """Return the drivers for a join command, from the reports of all hosts in this controller's database."""
-    from nova0.cli.store import access
+    from nova0.controller.db import access
     from nova0.controller.hosts import host_records
 
     try:

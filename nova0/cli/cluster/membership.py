@@ -31,7 +31,7 @@ def mint(
         raise Failure("no controller runs here: create tokens on the controller (see `nova0 agents`)")
     settings = node_options.mesh_settings("controller", ("controller",))
     if facts.get("failover"):
-        from nova0.cli.store import access
+        from nova0.controller.db import access
         from nova0.controller.failover.join_tokens import SharedTokens
 
         settings.token_store = SharedTokens(state_path / "mesh", str(access.own(state_path)))

@@ -17,10 +17,10 @@ from nova0.cli.failure import Failure
 from nova0.cli.machine import mesh_door, processes, settings
 from nova0.cli.machine import role as roles
 from nova0.cli.output import age, counted
-from nova0.cli.store import accepting, access
+from nova0.cli.store import accepting
 from nova0.controller.alerts import service as alerts
 from nova0.controller.compute.hosts import outdated_servers
-from nova0.controller.db import server_numbers, witness
+from nova0.controller.db import access, server_numbers, witness
 from nova0.mesh.cluster import machine_key_rotation
 from nova0.mesh.liveness.heartbeats import HEARTBEAT_S
 from nova0.mesh.trust import epochs, identity

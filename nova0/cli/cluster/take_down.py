@@ -8,11 +8,12 @@ from pathlib import Path
 from nova0.cli.cloud import clouds, ssh_key
 from nova0.cli.cluster import held_guests
 from nova0.cli.failure import Failure
-from nova0.cli.machine import mesh_door, outside, processes, settings, shutdown, state, unit
+from nova0.cli.machine import mesh_door, processes, settings, shutdown, state, unit
 from nova0.cli.machine import role as roles
 from nova0.cli.machine.person import caller
 from nova0.mesh.errors import MeshError
 from nova0.objects.errors import DriverError, NetworkError, VolumeError
+from nova0.system import outside
 
 
 def down(args: argparse.Namespace) -> int:

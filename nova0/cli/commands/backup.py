@@ -24,7 +24,10 @@ _STAGES = {"copy": "copying the database", "check": "verifying the copy", "pack"
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "file", metavar="PATH", help=f"a tar file, or with --all, --verify, --prune or --list {options.DESTINATION}"
+        "file",
+        nargs="?",
+        metavar="PATH",
+        help=f"a tar file, or with --all, --verify, --prune or --list {options.DESTINATION}",
     )
     parser.add_argument("--all", action="store_true", help="also save the disks of all servers and volumes")
     parser.add_argument("--verify", action="store_true", help="check the data of all backups in the directory")
@@ -36,15 +39,19 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> Result:
-    import tempfile
     from pathlib import Path
 
     from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
-    from nova0.cli.store import access
     from nova0.controller.data_files import references
+    from nova0.controller.db import access
     from nova0.controller.recovery import archive
+    from nova0.deprecation import warn_user
+    from nova0.processes.backups.scratch import scratch_directory
+    from nova0.system import atomic_file
 
+    if args.file is None and (args.all or args.prune is not None or not (args.verify or args.list)):
+        raise Failure("name a PATH: only --list and --verify default to the destination of the plan", code=2)
     if args.prune is not None and args.prune < 1:
         raise Failure("--prune must keep at least 1 backup", code=2)
     if args.encrypt and not args.all:
@@ -71,13 +78,13 @@ def run(args: argparse.Namespace) -> Result:
     try:
         with (
             access.connected(location) as source,
-            tempfile.TemporaryDirectory(".new", ".nova0", file.parent) as scratch,
+            scratch_directory(state_path) as scratch,
         ):
             manifest, gone = archive.write(
                 file,
                 source,
                 state_path,
-                Path(scratch),
+                scratch,
                 images=not args.no_images,
                 progress=lambda stage, _: progress.stage(_STAGES.get(stage, stage)),
             )
@@ -87,6 +94,10 @@ def run(args: argparse.Namespace) -> Result:
             image_count = manifest.images - sum(f"{archive.IMAGES}/{id}" in manifest.files for (id,) in parts)
     finally:
         progress.end()
+    if atomic_file.is_readable_by_others(file):
+        warn_user(
+            f"the file system of {file} ignores file modes, so every user of this machine can read the cloud's keys"
+        )
     size = file.stat().st_size
     images = {"images": manifest.images, "left_out": gone, "images_elsewhere": manifest.elsewhere}
     disks = {"servers_left_out": counts["server"], "volumes_left_out": counts["volume"]}

@@ -3,6 +3,9 @@
 The server keeps its ID, size, addresses, rules and user data. A running server is restarted. If its root disk is not a
 volume, its ephemeral disks are erased, as in a rebuild. To restore only that disk, use --no-volumes.
 
+The list also has the backups of the whole cloud, from which only an administrator can restore. Such a backup is the
+default only if the server has no other.
+
 Example:
     $ nova0 backup-plan restore web --list
     $ nova0 backup-plan restore web web-daily-2026-12-25 --yes
@@ -33,20 +36,26 @@ def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.operations import following
-    from nova0.cli.servers import servers, snapshots
+    from nova0.cli.servers import restore_points, servers, snapshots
 
     if args.list and (args.backup or args.no_volumes):
         raise Failure("--list cannot be combined with BACKUP or --no-volumes", code=2)
     cloud = Cloud.of(args)
     server = servers.find(cloud, args.server)
     path = f"/servers/{server['id']}/plan-backups"
-    backups = cloud.get("nova0", path)["backups"]
+    points = restore_points.of_server(cloud, server["id"])
+    backups = [one for one in points if one["source"] == "project"]
+    whole = [one for one in points if one["source"] == "cloud"]
     if args.list:
+        backups += whole
         rows = [
             [one["id"], one["name"], one["created_at"], one["status"], len(one["volumes"]), one["stored_in"]]
             for one in backups
         ]
         return Result(backups, Rows(["ID", "NAME", "CREATED", "STATUS", "VOLUMES", "STORED IN"], rows))
+    named = [one for one in whole if args.backup in (one["id"], one["name"])]
+    if point := next(iter(named if args.backup else [] if backups else whole), None):
+        return restore_points.restore(args, server, point)
     if args.backup:
         backup = nouns.chosen(backups, args.backup, "backup")
     elif available := [one for one in backups if one["status"] == "available"]:

@@ -4,6 +4,7 @@ A plan for the whole cloud keeps its recent backups. In a plan for servers or a 
 --keep, so a plan that already has that many deletes its oldest.
 
 The exit code is 1 if anything was not saved, or with --test if a backup is damaged or a server does not start from it.
+--test reads the whole repository, whatever its download budget is, unless you add --within-budget.
 
 Example:
     $ nova0 backup-plan run 3f2a9c1e
@@ -21,18 +22,27 @@ JSON = True
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("plan", nargs="?", metavar="PLAN", help="plan ID, which is optional if there is only one plan")
     parser.add_argument("--test", action="store_true", help="test the backups of a plan for the whole cloud instead")
+    parser.add_argument(
+        "--within-budget", action="store_true", help="with --test: read only what the next scheduled test would read"
+    )
 
 
 def run(args: argparse.Namespace) -> Result:
     from nova0.cli.backups import plans
     from nova0.cli.failure import Failure
 
+    if args.within_budget and not args.test:
+        raise Failure("--within-budget needs --test", code=2)
     cloud, plan = plans.find(args)
     if plans.is_for_cloud(plan):
-        body = {"backup_job": {"kind": "test" if args.test else "backup"}}
+        body = {
+            "backup_job": {"kind": "test" if args.test else "backup"}
+            | ({"within_budget": True} if args.within_budget else {})
+        }
         id = cloud.post("nova0", f"{plans.CLOUD_PLANS}/{plan['id']}/run", body)["backup_job"]["id"]
-        result = plans.wait(lambda: cloud.get("nova0", f"/backup-jobs/{id}")["backup_job"], _job_stage, args.json)
+        result = plans.wait(lambda: cloud.get("nova0", f"/backup-jobs/{id}")["backup_job"], plans.job_stage, args.json)
         lines, errors = [result["summary"], *result["notes"]], result["errors"]
+        lines += [f"warning: {one}" for one in result.get("warnings", ())]
     elif args.test:
         raise Failure("--test applies only to a plan for the whole cloud", code=2)
     else:
@@ -44,10 +54,6 @@ def run(args: argparse.Namespace) -> Result:
         lines = [f"{counted(len(runs) - len(errors), 'backup')} stored in {result['stored_in']}"]
         lines += [f"{id} omits {what}" for id, one in runs.items() for what in one["omitted"]]
     return Result(result, *filter(None, lines), *(f"FAILED: {one}" for one in errors), code=1 if errors else 0)
-
-
-def _job_stage(job: dict[str, Any]) -> str:
-    return "" if job["finished_at"] else job["stage"] or job["status"]
 
 
 def _plan_stage(plan: dict[str, Any]) -> str:

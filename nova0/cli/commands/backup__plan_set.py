@@ -3,6 +3,8 @@
 With --to, the plan continues in another repository, and the backups in the former one stay. So do those that the
 new one already has, unless you pass --prune-existing. Repeat the present destination to store new S3 credentials.
 
+To rotate USB disks, mount each further disk at the same place and pass --add-disk. All of them have the same key.
+
 Example:
     $ sudo nova0 backup-plan set 3f2a9c1e --at 04:30 --keep-monthly 12
 """
@@ -25,6 +27,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
         "--keep", type=number.whole(1), action=plan_options.Keep, metavar="N", help="keep the newest N backups"
     )
     plan_options.add(parser)
+    disks = parser.add_argument_group("rotated disks").add_mutually_exclusive_group()
+    disks.add_argument(
+        "--add-disk", action="store_const", const=True, help="also use the disk that is now mounted at the destination"
+    )
+    disks.add_argument("--forget-disk", metavar="ID", help="stop using this disk, whose ID `backup-plan show` lists")
 
 
 def run(args: argparse.Namespace) -> Result | int:

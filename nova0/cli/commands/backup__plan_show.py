@@ -38,6 +38,11 @@ def run(args: argparse.Namespace) -> Result:
                 *(("warning", one) for one in plan["warnings"]),
             ]
             fields += [("tests", f"every {plan['test_every_days']} days" if plan["test_every_days"] else "off")]
+            fields += [("tests download", plans.downloads(plan))]
+            if len(plan.get("disks", ())) > 1:
+                fields += [
+                    (f"disk {one['id']}", f"last backup {one['last_backup_at'] or 'not yet'}") for one in plan["disks"]
+                ]
             fields += [("next backup", plan["next_run_at"] or "paused until `nova0 store accept`")]
             fields += [(f"{job['status']} {job['kind']}", job["stage"] or job["started_at"]) for job in plan["jobs"]]
             for label, job in (("last backup", plan["last_backup"]), ("last test", plan["last_test"])):

@@ -1,4 +1,4 @@
-"""List the backups in a directory, newest first.
+"""List the backups at a destination, oldest first.
 
 Example:
     $ sudo nova0 backup list /srv/backups
@@ -16,5 +16,5 @@ run = backup.run
 
 def configure(parser: argparse.ArgumentParser) -> None:
     preset(parser, backup.configure, list=True)
-    parser.add_argument("file", metavar="PATH", help=options.DESTINATION)
+    options.add_destination(parser)
     options.add_key_file(parser)

@@ -22,12 +22,14 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> Result:
     from nova0.cli import asking
-    from nova0.cli.backups import maintenance
+    from nova0.cli.backups import commands
     from nova0.cli.backups.destinations import Opener
+    from nova0.repository import maintenance
 
     repository = Opener(args, args.file).open()
     name = repository.up_to(args.name)[0]
     asking.confirm(f"Delete backup {name} from {repository.path}?", args.yes)
     freed = maintenance.remove(repository, name)
+    commands.report_changes(args, repository)
     space = "; its blocks stay until no other manifest is damaged" if freed is None else f", {freed / 1e6:.1f} MB"
     return Result({"removed": [name], "freed_bytes": freed}, f"deleted backup {name}{space}")

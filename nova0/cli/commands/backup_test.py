@@ -21,7 +21,7 @@ MAX_TIMEOUT_S = 3600
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("file", metavar="PATH", help=options.DESTINATION)
+    options.add_destination(parser)
     options.add_key_file(parser)
     parser.add_argument("--server", metavar="NAME", help="test only this server")
     parser.add_argument("--backup", metavar="NAME", help="the backup in the directory (default: the newest)")

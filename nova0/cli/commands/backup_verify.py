@@ -1,4 +1,4 @@
-"""Check the data of all backups in a directory. The exit code is 1 if any is damaged.
+"""Check the data of all backups at a destination. The exit code is 1 if any is damaged.
 
 Example:
     $ sudo nova0 backup verify /srv/backups
@@ -16,5 +16,5 @@ run = backup.run
 
 def configure(parser: argparse.ArgumentParser) -> None:
     preset(parser, backup.configure, verify=True)
-    parser.add_argument("file", metavar="PATH", help=options.DESTINATION)
+    options.add_destination(parser)
     options.add_key_file(parser)

@@ -38,12 +38,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> Result:
     from pathlib import Path
 
-    from nova0.cli.backups.client import Client
     from nova0.cli.backups.commands import current_items
     from nova0.cli.backups.destinations import Opener
-    from nova0.cli.backups.exporting import Export, refuse_existing
     from nova0.cli.failure import Failure
     from nova0.cli.machine import mesh_door
+    from nova0.processes.backups.client import Client
+    from nova0.processes.backups.exporting import Export, refuse_existing
 
     if (args.backup or args.key_file) and not args.directory:
         raise Failure(f"{'--backup' if args.backup else '--key-file'} needs --from DIR", code=2)
@@ -52,16 +52,18 @@ def run(args: argparse.Namespace) -> Result:
     if not file.parent.is_dir():
         raise Failure(f"the directory {file.parent} does not exist")
     kind, device = "volume" if args.volume else "server", args.disk.removeprefix("/dev/")
-    export = Export(kind, args.server, device, file if args.file else file.parent, args.format, Progress(args.json))
+    progress = Progress(args.json)
+    export = Export(kind, args.server, device, file if args.file else file.parent, args.format, progress)
     try:
         if args.directory:
             repository = Opener(args, args.directory).open()
-            export.from_backup(repository, args.backup, current_items(args, repository))
+            with repository.reading():
+                export.from_backup(repository, args.backup, current_items(args, repository))
         else:
             with mesh_door.local_node(args, ("host",) if args.local else ("controller", "host")) as node:
                 export.from_cloud(Client(node))
     finally:
-        export.progress.end()
+        progress.end()
     file, size = export.file, export.file.stat().st_size
 
     def print_text() -> None:

@@ -27,8 +27,7 @@ def run(args: argparse.Namespace) -> Result:
 
     from nova0.cli.asking import confirm
     from nova0.cli.machine import settings
-    from nova0.cli.store import access
-    from nova0.controller.db import slow_clock
+    from nova0.controller.db import access, slow_clock
     from nova0.controller.db.backends import factory
 
     state_path = settings.state_path(args)

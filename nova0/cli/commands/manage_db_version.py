@@ -17,7 +17,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> Result:
     from nova0.cli.machine import settings
-    from nova0.cli.store import access
+    from nova0.controller.db import access
     from nova0.controller.db.migrations import runner
 
     with access.snapshot(settings.state_path(args)) as store:

@@ -1,10 +1,10 @@
-"""Restore the controller, servers or volumes from a backup.
+"""Restore the controller, servers, volumes or shares from a backup.
 
-Without --disks, --server or --volume, the command restores the controller, on the same or a new machine. It verifies
-the backup and asks for confirmation. The replaced database is kept as a file, missing images and keys are added, and a
-running controller is restarted while guests keep running. Credentials and roles that were revoked after the backup stay
-revoked if the replaced database is readable, and the command names the newer resources that disappear, and the
-resources whose data is missing.
+Without --disks, --server, --volume or --share, the command restores the controller, on the same or a new machine. It
+verifies the backup and asks for confirmation. The replaced database is kept as a file, missing images and keys are
+added, and a running controller is restarted while guests keep running. Credentials and roles that were revoked after
+the backup stay revoked if the replaced database is readable, and the command names the newer resources that disappear,
+and the resources whose data is missing.
 
 With one of these options, it restores data from a backup of the whole cloud. Only --replace overwrites
 an existing server and its volumes. With --as, the data becomes a new, stopped server or a new volume beside the
@@ -26,17 +26,23 @@ JSON = True
 
 
 def configure(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("file", metavar="PATH", help=f"a tar file, {options.DESTINATION}")
+    parser.add_argument(
+        "file",
+        nargs="?",
+        metavar="PATH",
+        help=f"a tar file, {options.DESTINATION} (default with a NAME: that of the only plan)",
+    )
     what = parser.add_mutually_exclusive_group()
     what.add_argument("--keep-store", action="store_true", help="restore only keys and images")
-    what.add_argument("--disks", action="store_true", help="restore all servers and volumes that no host has")
+    what.add_argument("--disks", action="store_true", help="restore all servers, volumes and shares that no host has")
     what.add_argument("--server", metavar="NAME", help="restore one lost or deleted server, with its lost volumes")
     what.add_argument("--volume", metavar="NAME", help="restore one lost or deleted volume")
+    parser.add_argument("--share", metavar="NAME", help="restore the files of a shared directory")
     parser.add_argument(
         "--revive-access", action="store_true", help="also undo password changes, revocations and deletions of users"
     )
     parser.add_argument(
-        "--replace", action="store_true", help="with --server: return an existing server to the backup in place"
+        "--replace", action="store_true", help="with --server or --share: return an existing one to the backup in place"
     )
     parser.add_argument(
         "--as", dest="new_name", metavar="NAME", help="with --server or --volume: restore a copy under this name"
@@ -61,10 +67,15 @@ def run(args: argparse.Namespace) -> Result:
     from nova0.controller.recovery import archive, discarded
 
     only_disks = args.disks or args.server is not None or args.volume is not None
+    if args.share is not None and (only_disks or args.keep_store):
+        raise Failure("--share cannot be used with --keep-store, --disks, --server or --volume", code=2)
+    only_disks = only_disks or args.share is not None
+    if args.file is None and (args.disks or not only_disks):
+        raise Failure("name a PATH: only --server, --volume and --share default to the destination of the plan", code=2)
     if args.revive_access and (only_disks or args.keep_store):
         raise Failure("--revive-access applies only when the database is restored", code=2)
-    if args.replace and args.server is None:
-        raise Failure("--replace needs --server NAME", code=2)
+    if args.replace and args.server is None and args.share is None:
+        raise Failure("--replace needs --server NAME or --share NAME", code=2)
     if args.device is not None and (args.server is None or args.new_name is None):
         raise Failure("--device needs --server NAME and --as NAME", code=2)
     if args.new_name is not None:
@@ -110,6 +121,8 @@ def run(args: argparse.Namespace) -> Result:
         data_files.show_missing(done["missing_data"])
         for line in archive.left_out(done["images_elsewhere"]):
             print(f"{line}; these images still work if that store has their data")
+        for line in done["machine_files"]:
+            say(line)
         print(f"next: {', then '.join(done['next'])}")
 
     return Result(

@@ -31,6 +31,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--host", help="the host that has it (default: the only host)")
     parser.add_argument("--project", help="the project that may use it (default: your own)")
     parser.add_argument("--read-only", action="store_true", help="let no server write to the directory")
+    parser.add_argument("--backup", action="store_true", help="save its files in the backups of the whole cloud")
 
 
 def run(args: argparse.Namespace) -> Result:
@@ -48,6 +49,7 @@ def run(args: argparse.Namespace) -> Result:
     project = nouns.PROJECT.find(cloud, wanted)
     hosts = sorted(one["host"] for one in cloud.get("compute", "/os-services", binary="nova-compute")["services"])
     body = {"name": args.name, "source": NESTING if args.source is None else args.source, "read_only": args.read_only}
+    body |= {"backup": True} if args.backup else {}
     if args.host or body["source"] != NESTING:
         if not args.host and len(hosts) != 1:
             raise Failure(f"choose the host with --host: {', '.join(hosts) or 'there is none yet'}", code=2)

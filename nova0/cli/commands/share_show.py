@@ -22,6 +22,8 @@ def run(args: argparse.Namespace) -> Result:
     share = nouns.chosen(workflows.connect(args).get("nova0", "/shares")["shares"], args.name, "share")
     fields = [(key, share[key]) for key in ("name", "id", "kind", "host", "source")]
     fields.append(("access", "read-only" if share["read_only"] else "read-write"))
+    if share["kind"] == "directory":
+        fields.append(("backed up", "yes" if share.get("backup") else "no"))
     for one in share["attachments"]:
         place = f" at {one['path']}" if one["path"] else ""
         fields.append(("server", f"{one['server']}{place}{' (read-only)' if one['read_only'] else ''}"))

@@ -37,7 +37,15 @@ def run(args: argparse.Namespace) -> Result:
 
 
 def _lines(server: dict[str, Any]) -> Iterator[tuple[str, str | None]]:
-    from nova0.cli.servers import application_settings, host_dependencies, resource_usage, servers, shares, sizes
+    from nova0.cli.servers import (
+        application_settings,
+        host_dependencies,
+        resource_usage,
+        restore_points,
+        servers,
+        shares,
+        sizes,
+    )
 
     yield from ((key, server[key]) for key in ("name", "id", "status", "task", "reason", "failure"))
     yield "restarts", str(server["restarts"] or "")
@@ -58,6 +66,7 @@ def _lines(server: dict[str, Any]) -> Iterator[tuple[str, str | None]]:
         yield "depends on", host_dependencies.described(one) if one["is_remote"] else None
     yield from (("share", shares.describe(one)) for one in server["shares"])
     yield "snapshots", ", ".join(server["snapshots"] or ())
+    yield "backups", restore_points.describe(server["restore_points"])
     yield "start order", None if server["start_order"] is None else str(server["start_order"])
     yield "start delay", server["start_delay"] and f"{server['start_delay']} s"
     yield "security groups", ", ".join(server["security_groups"])

@@ -38,7 +38,7 @@ def run(args: argparse.Namespace) -> Result:
     from pathlib import Path
 
     from nova0.cli.machine import settings
-    from nova0.cli.store import access
+    from nova0.controller.db import access
     from nova0.drivers.findings import BLOCKS
 
     with access.snapshot(Path(settings.load(args).state_path)) as store:

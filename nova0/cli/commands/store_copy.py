@@ -26,7 +26,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> Result:
     from nova0.cli.machine import processes, settings
-    from nova0.cli.store import access
+    from nova0.controller.db import access
     from nova0.controller.db.backends import factory
     from nova0.controller.db.transfer import copying
 

@@ -15,6 +15,7 @@ from nova0.cli.servers import (
     host_dependencies,
     host_view,
     resource_usage,
+    restore_points,
     servers,
     shares,
     snapshots,
@@ -38,13 +39,14 @@ def collect(cloud: Cloud, server_id: str, *, with_secrets: bool = False) -> dict
     flavor, exposed = server["flavor"], cloud.get("nova0", "/exposed-ports")["exposed_ports"]
     zone = server.get("OS-EXT-AZ:availability_zone")
     cell = zone if zone and not server.get("OS-EXT-SRV-ATTR:host") and zone in cells.sites(cloud) else None
-    dependencies = own_snapshots = application = None
+    dependencies = own_snapshots = application = points = None
     paths = {}
     with suppress(Failure):  # The server's cell is unreachable, or the controller has an earlier release.
         dependencies = host_dependencies.listed(viewer, server_id)
         own_snapshots = [one["name"] for one in snapshots.of_server(cloud, server)]
         application = application_settings.of_server(cloud, server_id)
         paths = _mount_paths(cloud, server)
+        points = restore_points.of_server(cloud, server_id)
     if application and with_secrets:
         application = application_settings.of_server(cloud, server_id, with_secrets=True)
     volume_ids = [one["id"] for one in server["os-extended-volumes:volumes_attached"]]
@@ -73,6 +75,7 @@ def collect(cloud: Cloud, server_id: str, *, with_secrets: bool = False) -> dict
         "usage": resource_usage.of(cloud, f"/servers/{server_id}"),
         "host_dependencies": dependencies,
         "snapshots": own_snapshots,
+        "restore_points": points,
         "shares": shares.of_server(cloud, server),
         "start_order": server_properties.number(server["metadata"], server_properties.START_ORDER),
         "start_delay": server_properties.number(server["metadata"], server_properties.START_DELAY),

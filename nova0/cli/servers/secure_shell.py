@@ -101,6 +101,7 @@ def command_line(args: argparse.Namespace, name: str, *, prefers_ssh: bool = Fal
         raise Failure(f"ssh was not found: install {local_name('openssh-client')}")
     identity = Path(args.identity) if args.identity else ssh_key.path_of(caller(), state_path)
     shared = [] if args.identity else [ssh_key.shared_path(identity, cloud.entry["auth"]["auth_url"])]
+    shared += [] if args.identity else ssh_key.restored_paths(identity)
     keys = [one for one in (identity, *shared) if one.exists()]
     if not keys:
         hint = "" if args.identity else ", or get the controller's key with `sudo nova0 client --with-key` there"

@@ -11,12 +11,12 @@ from typing import Any
 import msgspec
 
 from nova0.cli import asking
-from nova0.cli.backups.client import Client
 from nova0.cli.failure import Failure
 from nova0.cli.output import Result, say, show_table
 from nova0.cli.store import data_files
 from nova0.mesh.errors import UnknownMethod
 from nova0.objects.recovery import Difference
+from nova0.processes.backups.client import Client
 
 HINTS = {
     "new": "`nova0 store accept --adopt` adds resources that are newer than the database. Until then, they may have no "

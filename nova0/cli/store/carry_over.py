@@ -15,11 +15,10 @@ import msgspec
 import peewee
 
 from nova0.cli.failure import Failure
-from nova0.cli.store import access
-from nova0.controller.backups import plans
+from nova0.controller.backups import jobs, plans
 from nova0.controller.compute.hosts import outdated_servers
 from nova0.controller.data_files import audit
-from nova0.controller.db import server_numbers, witness
+from nova0.controller.db import access, server_numbers, witness
 from nova0.controller.db.migrations import runner
 from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.store import StoreDamaged
@@ -34,6 +33,7 @@ class CarryOver:
     state_path: Path
     made_at: float
     revive_access: bool
+    source: tuple[str, str] | None = None  # These are the ID of the repository and the name of the backup.
     newer_objects: list[str] = field(default_factory=list)
     revoked: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
@@ -42,6 +42,9 @@ class CarryOver:
     def run(self, replaced_file: Path | None) -> None:
         """Only warn if the replaced database is absent, unreadable or of another cloud. Raises Failure or OSError."""
         with access.connected(self.scratch / archive.STORE, write=True) as backup:
+            if self.source:
+                with backup.alone():
+                    jobs.complete_restored(*self.source)
             try:
                 with self._opened(replaced_file, backup) as replaced:
                     self._apply(replaced, backup)

@@ -13,9 +13,9 @@ from nova0.cli.cluster import controllers
 from nova0.cli.failure import Failure
 from nova0.cli.machine import settings
 from nova0.cli.output import Result, counted, say
-from nova0.cli.store import access
 from nova0.controller.data_files import audit
 from nova0.controller.data_files.audit import Missing
+from nova0.controller.db import access
 from nova0.controller.db.migrations import runner
 from nova0.controller.db.sql.connection import Connection
 from nova0.system import paths

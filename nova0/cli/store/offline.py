@@ -15,11 +15,11 @@ from nova0.cli.cloud.cloud import reason
 from nova0.cli.failure import Failure
 from nova0.cli.machine import settings
 from nova0.cli.output import Result, Rows
-from nova0.cli.store import access
 from nova0.config import CONF
 from nova0.controller.api.application import make_app
 from nova0.controller.auth.assignments import implied
 from nova0.controller.auth.tokens import Claims, Identity
+from nova0.controller.db import access
 from nova0.controller.db.backends import factory
 from nova0.controller.db.migrations import runner
 from nova0.controller.db.store import Store

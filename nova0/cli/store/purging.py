@@ -15,10 +15,9 @@ from nova0.cli import asking
 from nova0.cli.failure import Failure
 from nova0.cli.machine import settings
 from nova0.cli.output import Result
-from nova0.cli.store import access
 from nova0.config import CONF
 from nova0.controller import upkeep
-from nova0.controller.db import ageing, slow_clock
+from nova0.controller.db import access, ageing, slow_clock
 from nova0.controller.db.backends import factory
 
 

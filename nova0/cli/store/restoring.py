@@ -12,17 +12,15 @@ from pathlib import Path
 from typing import Any
 
 from nova0.cli import asking
-from nova0.cli.backups.repository import Repository
-from nova0.cli.backups.restoring import unpack_controller
 from nova0.cli.failure import Failure
 from nova0.cli.machine import kept_token, processes, role, start, state
 from nova0.cli.output import Progress
-from nova0.cli.store import access, data_files
+from nova0.cli.store import data_files, machine_files
 from nova0.cli.store.carry_over import CarryOver
 from nova0.config import CONF
 from nova0.controller.data_files.audit import Missing
 from nova0.controller.data_files.index import Resource
-from nova0.controller.db import witness
+from nova0.controller.db import access, witness
 from nova0.controller.db.backends import factory
 from nova0.controller.db.migrations import runner
 from nova0.controller.db.sql.connection import Connection
@@ -32,7 +30,9 @@ from nova0.controller.image.file_index import ImageIndex
 from nova0.controller.recovery import archive
 from nova0.controller.replication import standby
 from nova0.objects import state_files
+from nova0.processes.backups.restoring import unpack_controller
 from nova0.replica import directory
+from nova0.repository.repository import Repository
 from nova0.system import atomic_file
 
 GONE_WITHIN_S = 3.0
@@ -56,7 +56,7 @@ def restore(
 
     Return what `--json` prints, with objects in `missing_data` and `discarded`. Raise Failure or OSError."""
     if isinstance(file, Repository):
-        unpack = partial(unpack_controller, file, backup)
+        unpack = partial(unpack_controller, file, name := file.up_to(backup)[0])
     elif file.is_file():
         unpack = partial(archive.unpack, file)
     else:
@@ -91,8 +91,10 @@ def restore(
         was_up = processes.holder(state_path, "up") is not None
         processes.stop_one(state_path, "controller")
         carry_over = CarryOver(scratch, state_path, manifest.made_at, revive_access)
+        carry_over.source = (file.marker.id, name) if isinstance(file, Repository) else None
         aside = "" if keep_store else _put_store(scratch, state_path, location, carry_over, quiet)
         _put_files(scratch, state_path)
+        written = machine_files.restore(file, name, state_path) if isinstance(file, Repository) else []
         seen = None if keep_store else witness.read(state_path)
         if seen is not None and (seen.store_id, seen.in_file) != (found.store_id, isinstance(location, Path)):
             witness.want_this(state_path)
@@ -122,6 +124,7 @@ def restore(
         "discarded": carry_over.newer_resources,
         "revoked": carry_over.revoked,
         "warnings": carry_over.warnings,
+        "machine_files": written,
         "next": steps,
     }
 

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from nova0.controller.backups import plans
-from nova0.controller.backups.tables import JobRow, PlanRow, PointRow
+from nova0.controller.backups import plans, points
+from nova0.controller.backups.tables import JobRow, PlanRow
 from nova0.controller.db.activity import records
 from nova0.controller.db.activity.subjects import Subject
 from nova0.controller.db.activity.table import RUNNING
 from nova0.controller.db.base_table import now
-from nova0.controller.db.sql.connection import DATABASE
 from nova0.controller.db.store import Topic, notify, steady_now
 from nova0.objects.backup_plan import Fault, JobKind, Report, Restore, Update
 
@@ -29,6 +28,12 @@ def last(plan: PlanRow, kind: str) -> JobRow | None:
     """Return the job that has finished last."""
     found = JobRow.where("plan_id = ? AND kind = ? AND finished_at IS NOT NULL ORDER BY id DESC LIMIT 1", plan.id, kind)
     return found[0] if found else None
+
+
+def last_complete(plan: PlanRow) -> JobRow | None:
+    """Return the last job that has written a backup."""
+    found = JobRow.where("plan_id = ? AND kind = 'backup' AND finished_at IS NOT NULL ORDER BY id DESC", plan.id)
+    return next((job for job in found if job.report.backup), None)
 
 
 def due() -> list[tuple[PlanRow, JobKind, str]]:
@@ -86,22 +91,15 @@ def record(job: JobRow, update: Update) -> None:
         return
     if update.stage:
         JobRow.change({"uuid": job.uuid}, stage=update.stage)
-    if update.backups is not None:
-        PointRow.delete().where(PointRow.plan_id == job.plan_id, PointRow.backup.not_in(update.backups)).execute()
-    for one in update.points:
-        columns = {name: getattr(one, name) for name in one.__struct_fields__}
-        PointRow.create(plan_id=job.plan_id, **columns)
-    if test := update.test:
-        point = {"plan_id": job.plan_id, "backup": test.backup, "server_id": test.server_id}
-        PointRow.change(point, test_result=test.result, test_detail=test.detail, tested_at=now())
+    points.record(job.plan_id, update)
     if update.report:
         finish(job, update.report)
 
 
 def finish(job: JobRow, report: Report) -> None:
-    state = "failed" if report.errors else "done"
     if job.kind != "restore":
         report = _with_history(job, report)
+    state = "failed" if report.errors else "done"
     ended = {"finished_at": now(), "finished_steady": steady_now()}
     JobRow.change({"uuid": job.uuid}, state=state, stage="", report=report, **ended)
     records.end(job.uuid, state, "; ".join(filter(None, [report.summary, *report.errors[:3]])))
@@ -129,15 +127,15 @@ def scheduled_backups(job: JobRow) -> list[str]:
     return [] if job.cause == "schedule" else [one.report.backup for one in _last_scheduled(job.plan_id)]
 
 
-def known_backups(plan: PlanRow) -> list[str]:
-    return [
-        name for (name,) in DATABASE.rows("SELECT DISTINCT backup FROM restore_point WHERE plan_id = ?", (plan.id,))
-    ]
-
-
-def saved_servers() -> set[str]:
-    """Return the IDs of the servers that have a restore point."""
-    return {id for (id,) in DATABASE.rows("SELECT DISTINCT server_id FROM restore_point")}
+def complete_restored(repository_id: str, backup: str) -> None:
+    """Finish the job that has written the backup from which this database comes. The database saw it running."""
+    plan = plans.of_repository(repository_id)
+    for job in unfinished():
+        if plan and (job.plan_id, job.kind, job.state) == (plan.id, "backup", "running"):
+            report = Report(backup=backup, summary=f"backup {backup}, from which the database was restored")
+            JobRow.change({"uuid": job.uuid}, state="done", stage="", report=report, finished_at=job.started_at)
+            PlanRow.change({"id": plan.id}, succeeded_at=job.started_at)
+            records.end(job.uuid, "done", report.summary)
 
 
 def _aborted(job: JobRow, error: str) -> Report:
@@ -152,6 +150,7 @@ def _with_history(job: JobRow, report: Report) -> Report:
     previous = last(PlanRow(id=job.plan_id), job.kind)
     before: Report = previous.report if previous else Report()
     earlier = faults(previous) if previous else {}
+    report = replace(report, rotation=report.rotation or before.rotation)
     if not report.summary:
         return replace(report, faults=earlier | report.faults, passed=before.passed, unproven=before.unproven)
     started_at = JobRow.known("uuid", job.uuid).started_at
@@ -162,7 +161,26 @@ def _with_history(job: JobRow, report: Report) -> Report:
         for id, one in report.unproven.items()
     }
     still_failed = {id: earlier[id] for id in unproven if id in earlier}
-    return replace(report, faults=still_failed | report.faults, unproven=unproven)
+    still_failed |= {key: fault for key, fault in earlier.items() if _is_on_other_disk(job.plan_id, key, report)}
+    skipped = {id: earlier[id] for id in report.skipped if id in earlier}
+    for id in before.unproven.keys() & report.skipped:  # The time that a server waits for the budget does not count.
+        assert previous
+        unproven[id] = replace(one := before.unproven[id], since=one.since + started_at - previous.started_at)
+    return replace(
+        report,
+        errors=report.errors + [fault.error for id, fault in skipped.items() if id not in unproven],
+        faults=still_failed | skipped | report.faults,
+        passed=report.passed + [id for id in before.passed if id in report.skipped],
+        unproven=unproven,
+    )
+
+
+def _is_on_other_disk(plan_id: str, key: str, report: Report) -> bool:
+    """Return whether a fault belongs to one of the plan's rotated disks that the job has not seen."""
+    kind, _, disk = key.partition(" ")
+    if kind not in ("damage", "database") or not (plan := PlanRow.one("id", plan_id)) or not report.repository_id:
+        return False
+    return (disk or plan.repository_id) in {plan.repository_id, *plan.other_repositories} - {report.repository_id}
 
 
 def _last_scheduled(plan_id: str) -> list[JobRow]:
@@ -184,9 +202,15 @@ def _needs_retry(backup: JobRow) -> bool:
 
 
 def _needs_test(plan: PlanRow, backup: JobRow) -> bool:
-    """A test follows a backup. After a failure, it follows each one."""
-    days, test = plan.settings.test_every_days, last(plan, "test")
+    """A test follows a backup. After a failure, it follows each one. Each rotated disk has its own interval."""
+    days = plan.settings.test_every_days
+    tests = JobRow.where("plan_id = ? AND kind = 'test' AND finished_at IS NOT NULL ORDER BY id DESC", plan.id)
+    if plan.other_repositories and tests and tests[0].id < backup.id:
+        tests = [one for one in tests if one.report.repository_id in ("", backup.report.repository_id)]
+    test = tests[0] if tests else None
     if not days or test is None:
         return bool(days)
     is_old = abs(backup.started_at - test.started_at) >= (days - 0.5) * DAY_S
+    if (rotation := test.report.rotation) and rotation.advanced_at:  # The last test may only have repeated failures.
+        is_old |= abs(backup.started_at - rotation.advanced_at) >= days * DAY_S
     return backup.id > test.id and (is_old or test.state == "failed")

@@ -5,24 +5,28 @@ A function without `services` runs inside a transaction.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import json
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
 from nova0.controller.backups.tables import JobRow, PlanRow, PointRow
 from nova0.controller.db.activity import records
 from nova0.controller.db.activity.table import CANCELLED
 from nova0.controller.db.base_table import now
 from nova0.controller.db.identity_tables import CredentialRow
+from nova0.controller.db.migrations import runner
+from nova0.controller.db.sql.connection import Connection
 from nova0.controller.db.store import Topic, notify
 from nova0.controller.db.transfer.comparison import Comparison
 from nova0.controller.errors import ApiError
 from nova0.controller.identity.credentials import Vault, ec2_id
 from nova0.controller.services import Services
-from nova0.objects.backup_plan import Access, Settings
+from nova0.objects.backup_plan import MAX_DISKS, Access, Settings
 from nova0.objects.errors import RecoveryRefused
 
 MAX_PLANS = 10
@@ -32,11 +36,15 @@ def listed() -> list[PlanRow]:
     return PlanRow.where("TRUE ORDER BY created_at, id")
 
 
+def of_repository(repository_id: str) -> PlanRow | None:
+    return next((one for one in listed() if repository_id in (one.repository_id, *one.other_repositories)), None)
+
+
 def check(id: str | None, destination: str, access_key: str = "", repository_id: str = "") -> None:
     """Raise RecoveryRefused unless a new plan, or the one with this ID, may use the destination."""
     others = [one for one in listed() if one.id != id]
     for one in others:
-        if destination == one.destination or repository_id == one.repository_id:
+        if destination == one.destination or repository_id in (one.repository_id, *one.other_repositories):
             raise RecoveryRefused(f"plan {one.id[:8]} already uses {one.destination}: see `nova0 backup-plan set PLAN`")
     if len(others) >= MAX_PLANS:
         raise RecoveryRefused(f"a cloud can have {MAX_PLANS} plans that back up all of it: remove one")
@@ -44,9 +52,9 @@ def check(id: str | None, destination: str, access_key: str = "", repository_id:
         raise RecoveryRefused("the access key belongs to this cloud, whose own buckets cannot hold its backups")
 
 
-def add(services: Services, access: Access, settings: Settings, warning: str) -> str:
-    """Return the ID of the new plan."""
-    columns = _columns(services, access, warning)
+def add(services: Services, access: Access, settings: Settings, warning: str, more: Sequence[str] = ()) -> str:
+    """Return the ID of the new plan. `warning` is about the place of the destination, and `more` about its files."""
+    columns = _columns(services, access, warning, more)
     _check_settings(settings)
 
     def transaction() -> str:
@@ -57,18 +65,17 @@ def add(services: Services, access: Access, settings: Settings, warning: str) ->
     return services.store.write(transaction)
 
 
-def change(services: Services, id: str, settings: Settings, access: Access | None, warning: str) -> None:
+def change(
+    services: Services, id: str, settings: Settings, access: Access | None, warning: str, more: Sequence[str] = ()
+) -> None:
     """Replace the settings, and with `access` the destination. Another repository starts without a history."""
-    columns = _columns(services, access, warning) if access else {}
+    columns = _columns(services, access, warning, more) if access else {}
     _check_settings(settings)
 
     def transaction() -> None:
         plan, moment = _known(id), now()
         if access:
-            check(id, access.destination, repository_id=access.repository_id)
-        if access and access.repository_id != plan.repository_id:
-            _forget_history(id)
-            PlanRow.change({"id": id}, succeeded_at=0.0)
+            _change_repositories(plan, access)
         if settings.schedule().previous(moment) > plan.counted_from:  # The new time first applies tomorrow.
             with suppress(ValueError):
                 if not plan.settings.schedule().is_due(plan.counted_from, moment):
@@ -76,6 +83,16 @@ def change(services: Services, id: str, settings: Settings, access: Access | Non
         PlanRow.change({"id": id}, settings=settings, **columns)
 
     services.store.write(transaction)
+
+
+def forget_disk(id: str, repository_id: str) -> None:
+    """Stop using one of a plan's rotated disks. Its backups stay on it."""
+    disks = [(plan := _known(id)).repository_id, *plan.other_repositories]
+    if repository_id not in disks or len(disks) == 1:
+        raise RecoveryRefused(f"the plan needs one disk, and its disks are {', '.join(disks)}")
+    disks.remove(repository_id)
+    PlanRow.change({"id": id}, repository_id=disks[0], other_repositories=disks[1:])
+    PointRow.delete().where(PointRow.plan_id == id, PointRow.repository_id == repository_id).execute()
 
 
 def remove(id: str) -> None:
@@ -100,14 +117,24 @@ def resume() -> int:
 
 def access_of(plan: PlanRow, state_dir: Path) -> Access | None:
     """Return None if the credential key is lost or damaged."""
+    return _unsealed(state_dir, plan.sealed_access, plan.repository_id, plan.other_repositories)
+
+
+def stored_access(store: Connection, state_dir: Path) -> list[Access]:
+    """Return the access of all plans, from a database that a running controller of an earlier release may still use."""
+    if PlanRow._meta.table_name not in store.table_names():
+        return []
+    others = "'[]'" if runner.pending(store) else "other_repositories"
+    rows = store.rows(f"SELECT sealed_access, repository_id, {others} FROM cloud_backup_plan ORDER BY created_at, id")  # noqa: S608
+    return [found for sealed, id, more in rows if (found := _unsealed(state_dir, sealed, id, json.loads(more)))]
+
+
+def _unsealed(state_dir: Path, sealed: str, repository_id: str, others: list[str]) -> Access | None:
     with suppress(ApiError):
-        if text := Vault(state_dir).opened(plan.sealed_access):
-            return msgspec.json.decode(text, type=Access)
+        if text := Vault(state_dir).opened(sealed):
+            access = msgspec.json.decode(text, type=Access)
+            return replace(access, repository_id=repository_id, other_repositories=tuple(others))
     return None
-
-
-def all_access(state_dir: Path) -> list[Access]:
-    return [found for plan in listed() if (found := access_of(plan, state_dir))]
 
 
 def carry_over(comparison: Comparison) -> Iterator[str]:
@@ -122,13 +149,25 @@ def carry_over(comparison: Comparison) -> Iterator[str]:
     yield from (f"backups go to {place}" for id, place in after.items() if before.get(id) != place)
 
 
-def _columns(services: Services, access: Access, warning: str) -> dict[str, Any]:
+def _change_repositories(plan: PlanRow, access: Access) -> None:
+    if len(ids := access.repository_ids()) > MAX_DISKS:
+        raise RecoveryRefused(f"a plan can rotate {MAX_DISKS} disks: remove one with --forget-disk")
+    for repository_id in ids:
+        check(plan.id, access.destination, repository_id=repository_id)
+    if {plan.repository_id, *plan.other_repositories}.isdisjoint(ids):
+        _forget_history(plan.id)
+        PlanRow.change({"id": plan.id}, succeeded_at=0.0)
+
+
+def _columns(services: Services, access: Access, warning: str, more: Sequence[str]) -> dict[str, Any]:
     return {
         "destination": access.destination,
         "repository_id": access.repository_id,
         "is_encrypted": bool(access.recovery_key),
         "sealed_access": Vault(services.state_dir).sealed(msgspec.json.encode(access).decode()),
         "warning": warning,
+        "destination_warnings": list(more),
+        "other_repositories": list(access.other_repositories),
     }
 
 

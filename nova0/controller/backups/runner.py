@@ -14,7 +14,7 @@ import msgspec
 from gevent.event import Event
 
 from nova0.config import CONF
-from nova0.controller.backups import jobs, plans
+from nova0.controller.backups import jobs, plans, points
 from nova0.controller.backups.tables import JobRow, PlanRow
 from nova0.controller.db import slow_clock
 from nova0.controller.db.store import StoreUnavailable, Topic
@@ -27,7 +27,7 @@ from nova0.system.threads import Mailbox
 LOG = logging.getLogger(__name__)
 POLL_INTERVAL_S = 30.0
 STARTING_POLL_INTERVAL_S = 1.0
-WORKER = (sys.executable, "-P", "-m", "nova0.cli.backups.worker")
+WORKER = (sys.executable, "-P", "-m", "nova0.processes.backups.worker")
 
 
 class Runner:
@@ -122,17 +122,21 @@ class Runner:
         plan, state_dir = PlanRow.one("id", job.plan_id), self._services.state_dir
         if plan is None or (access := plans.access_of(plan, state_dir)) is None:
             return None
+        test = jobs.last(plan, "test")
         return Order(
             kind=cast(JobKind, job.kind),
             state_dir=str(state_dir),
             config_files=list(CONF.config_file),
             access=access,
             settings=plan.settings,
-            known_backups=jobs.known_backups(plan),
+            known_backups=points.known_backups(plan),
             trusts_clock=abs(slow_clock.lag_s()) <= jobs.DAY_S,
             plan_created_at=plan.created_at,
             scheduled_backups=jobs.scheduled_backups(job),
             restore=job.restore,
+            test_scope="due" if job.cause == "schedule" else "next" if job.cause == "sample" else "full",
+            rotation=test.report.rotation if test else None,
+            failed=list(jobs.faults(test)) if test else [],
         )
 
 

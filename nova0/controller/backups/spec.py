@@ -8,6 +8,7 @@ SPEC = ServiceSpec(
     tables=("backups.tables",),
     checks=(Check("cloud_backups", "backups.health:issues"),),
     hooks={"carry_over_revocations": "backups.plans:carry_over"},
+    history=("restore_point",),
     grants="cloud_backup_plan",
     plain="backup_job restore_point",
 )

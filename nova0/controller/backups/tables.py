@@ -1,4 +1,4 @@
-"""The plans for the whole cloud, their jobs, and an index of the servers in their repositories."""
+"""The plans for the whole cloud, their jobs, and an index of the contents of their repositories."""
 
 from __future__ import annotations
 
@@ -23,6 +23,10 @@ class PlanRow(Table):
     counted_from = FloatField(default=now)  # The next backup is due at the first scheduled time after this one.
     succeeded_at = FloatField(default=0.0)
     created_at = FloatField(default=now)
+    other_repositories = JsonField(
+        default=list
+    )  # These are the IDs of further disks that take turns at the destination.
+    destination_warnings = JsonField(default=list)  # They apply until the first backup has checked the destination.
 
     publishes = _PUBLISHES
 
@@ -35,7 +39,7 @@ class JobRow(Table):
     uuid = CharField(unique=True, default=new_id)
     plan_id = CharField(index=True)
     kind = CharField()
-    cause = CharField()  # It is "schedule", "retry", "request", or "joined" once a request waits for a due job.
+    cause = CharField()  # It is "schedule", "retry", "request", "sample", or "joined" if a request waits for a due job.
     restore = StructField(Restore, null=True)
     state = CharField(default="queued")  # It becomes "running", and then "done" or "failed".
     stage = TextField(default="")
@@ -56,12 +60,16 @@ class PointRow(Table):
     plan_id = CharField(index=True)
     backup = CharField()
     made_at = FloatField()
-    server_id = CharField(index=True)
+    server_id = CharField(index=True)  # For the other kinds, this is the ID of the volume or the share.
     name = TextField()
     devices = JsonField(default=list)
     test_result = CharField(default="not tested")
     test_detail = TextField(default="")
     tested_at = FloatField(null=True)
+    kind = CharField(default="server")
+    project_id = CharField(null=True)  # The owner at the time of the backup. The next job fills it in for older rows.
+    repository_id = CharField(default="")
+    is_protected = BooleanField(default=False)
 
     publishes = _PUBLISHES
 

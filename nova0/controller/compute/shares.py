@@ -30,6 +30,7 @@ class ShareRow(Table):
     source = TextField()
     read_only = BooleanField(default=False)
     created_at = FloatField(default=now)
+    backup = BooleanField(default=False)  # The backups of the whole cloud save the directory's files.
 
     publishes = (Publication("shares"),)
 

@@ -13,7 +13,7 @@ import sqlite3
 import tarfile
 import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import closing
 from pathlib import Path, PurePosixPath
 from typing import IO, Annotated
@@ -173,9 +173,9 @@ def count_disks(store: Connection) -> dict[str, int]:
     }
 
 
-def notes(store: Connection) -> list[str]:
-    """Describe the resources that no kind of backup contains. The store may have an older schema."""
-    counts = count_disks(store)
+def notes(store: Connection, saved: Mapping[str, int] | None = None) -> list[str]:
+    """Describe the resources that backups leave out, apart from the numbers in `saved`. The schema may be older."""
+    counts = Counter(count_disks(store)) - Counter(saved)
     nouns = [one.noun for spec in registry.specs() for one in spec.omitted if not one.in_full_backup]
     lines = [f"not in the backup: {counts[noun]} {noun}{'s' * (counts[noun] > 1)}" for noun in nouns if counts[noun]]
     return lines + [line for more in NOTES.each_declared(store) for line in more]

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Literal
 
-from nova0.controller.compute import server_snapshots
+from nova0.controller.compute import server_snapshots, shares
 from nova0.controller.compute.instance_view import instance_of
+from nova0.controller.compute.shares import ShareRow
 from nova0.controller.conductor.operation import OperationContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.sql.connection import Connection
@@ -19,6 +20,8 @@ from nova0.controller.volume.tables import NO_PROJECT, VolumeRow
 from nova0.objects.backup import Item, SavedServer, SavedVolume
 from nova0.objects.backup_copy import TEST_PROJECT
 from nova0.objects.errors import CaptureInterrupted, RecoveryRefused
+from nova0.objects.share import DIRECTORY, Share
+from nova0.objects.share_files import SharedDirectory, User
 from nova0.objects.states import PowerState
 
 # The disk of a shelved and offloaded server is an image, which is backed up with the controller. A cell backs up
@@ -82,6 +85,21 @@ def existing(store: Connection) -> list[Item]:
     return [
         Item(kind=kind, id=id, name=name or "") for kind, query in queries.items() for id, name in store.rows(query)
     ]
+
+
+def shared_directories() -> list[SharedDirectory]:
+    """Return all shared directories, each with the servers that have it."""
+    found = []
+    for row in ShareRow.where("kind = ? ORDER BY name, id", DIRECTORY):
+        users = [
+            User(server.name, not one.read_only, server.power_state in (PowerState.RUNNING, PowerState.PAUSED))
+            for server in shares.servers_with(row)
+            for one in server.shown_spec.shares
+            if one.id == row.id
+        ]
+        share = Share(id=row.id, name=row.name, host=row.host, kind="directory", source=row.source)
+        found.append(SharedDirectory(share=share, project_id=row.project_id, is_backed_up=row.backup, users=users))
+    return found
 
 
 def _volume(id: str) -> SavedVolume | None:

@@ -16,6 +16,7 @@ from nova0.objects.recovery import Difference
 
 FACT = "missing_resources"
 REMEDY = "delete them, or restore them with `nova0 restore DIR --disks`; `nova0 store accept` compares them again"
+SNAPSHOT_REMEDY = "delete it, because no backup contains snapshots; `nova0 store accept` compares it again"
 
 
 def record(found: Iterable[Difference], *, is_complete: bool) -> None:
@@ -32,6 +33,11 @@ def forget(id: str) -> None:
 def titles() -> list[str]:
     """Return the kind and the name of each missing resource that has not been deleted since."""
     return list(_titles_by_id().values())
+
+
+def contains(id: str) -> bool:
+    """Return whether no host had this resource at the last comparison."""
+    return id in _load()
 
 
 def _titles_by_id() -> dict[str, str]:
@@ -51,9 +57,15 @@ def issues(services: Services) -> list[Issue]:
     """Return one health issue for each missing resource, and for each guest that the database has lost track of.
 
     This function opens its own transaction."""
-    lost, untracked = services.store.read(lambda: (_titles_by_id(), _untracked()))
+    lost, kinds, untracked = services.store.read(lambda: (_titles_by_id(), _load(), _untracked()))
     return [
-        Issue("controller", f"no host has the data of {one}", REMEDY, key=id) for id, one in lost.items()
+        Issue(
+            "controller",
+            f"no host has the data of {one}",
+            SNAPSHOT_REMEDY if "snapshot" in kinds[id] else REMEDY,
+            key=id,
+        )
+        for id, one in lost.items()
     ] + untracked
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable
 from typing import TypeVar
 
@@ -29,13 +30,17 @@ from nova0.controller.volume.encryption import keys
 from nova0.controller.volume.migration.targets import LEAP
 from nova0.controller.volume.operations.recover import RESTORING, RecoverVolume
 from nova0.controller.volume.tables import VolumeExportRow, VolumeKeyRow, VolumeRow
+from nova0.mesh.errors import MeshError
 from nova0.objects.backup import Item, OperationStatus, SavedServer, SavedVolume
 from nova0.objects.devices import FirmwareState
-from nova0.objects.errors import RecoveryRefused
+from nova0.objects.errors import NoSpace, RecoveryRefused
 from nova0.objects.fields import STRIDE
 from nova0.objects.recovery import Kind
+from nova0.objects.space import Transfer
 from nova0.objects.states import TaskState, VmState
+from nova0.rpcapi.compute import ComputeAPI
 
+LOG = logging.getLogger(__name__)
 T = TypeVar("T")
 GENERATION_LEAP = 100 * STRIDE  # Hosts may remember deletions at generations that a restored store never saw.
 
@@ -136,12 +141,27 @@ def begin_volume(context: OperationContext, saved: SavedVolume) -> str:
     return _if_lost(context, "volume", id, begin)
 
 
+def check_space(context: OperationContext, host: str | None, transfers: list[Transfer]) -> None:
+    """Raise NoSpace if a host answers that these disks do not fit beside its present ones."""
+    if host and context.liveness.is_alive(host):
+        try:
+            context.bus.stub(ComputeAPI, host).check_move_space(transfers)
+        except NoSpace as error:
+            raise NoSpace(error.message.replace("for the move", "for the restore")) from None
+        except MeshError as error:
+            LOG.info("%s cannot check its space before a restore: %s", host, error)
+
+
 def status(context: OperationContext, operation_id: str) -> OperationStatus:
     """Return the progress of an operation."""
     row = context.store.read(lambda: OperationRow.known("uuid", operation_id))
     notes = context.store.read(lambda: tuple(_notes(context, row))) if row.state == "done" else ()
     return OperationStatus(
-        step=row.step or "", finished=row.state not in UNFINISHED, error=row.error or "", notes=notes
+        step=row.step or "",
+        finished=row.state not in UNFINISHED,
+        error=row.error or "",
+        notes=notes,
+        is_switched=row.past_return,
     )
 
 
@@ -149,7 +169,7 @@ def _notes(context: OperationContext, operation: OperationRow) -> list[str]:
     if operation.kind != RecoverVolume.kind:
         return host_dependencies.notes(operation.subject)
     is_attached = "uuid IN (SELECT server_id FROM volume_attachment WHERE volume_id = ?)"
-    servers = InstanceRow.where(is_attached, operation.subject)
+    servers = [one for one in InstanceRow.where(is_attached, operation.subject) if not missing.contains(one.uuid)]
     return [
         f"server {one.name} is still connected to the lost copy: stop it, and then start it"
         for one in servers

@@ -12,18 +12,22 @@ import re
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 
 from msgspec.structs import replace
 
 from nova0.host.disk import file_server, ownership
+from nova0.host.disk.incoming import IncomingDisk
 from nova0.host.guests.guests import OFF, Guests, Progress
 from nova0.host.guests.records import checked_uuid
 from nova0.host.operations.prepare import fetch_medium, redefine, remember
 from nova0.host.virt.driver import KEPT_DISKS, config_drive_name, disk_name, nvram_name
+from nova0.mesh.bus import Bus
 from nova0.mesh.errors import BadArguments
 from nova0.mesh.streams.files import FileOffer, Files
 from nova0.mesh.streams.offers import fetch_offered
+from nova0.objects.backup import DiskOffer
 from nova0.objects.errors import DriverError, ImageUnusable, InstanceNotFound, NoSpace, NotSupported, Stale
 from nova0.objects.fields import STRIDE
 from nova0.objects.instance import Instance, blank_prefix
@@ -82,14 +86,7 @@ def receive(
 ) -> None:
     """See ComputeAPI.receive_disk."""
     uuid, driver = instance.uuid, guests.driver.for_server(instance)
-    if disk_format != driver.export_format:
-        raise ImageUnusable(
-            f"{guests.host}: the {driver.name} driver does not support {disk_format} disks: choose another host"
-        )
-    sizes = {one.device: (one.beside(instance.disk), one.size_mb // 1024) for one in instance.ephemeral_disks}
-    if device and device not in sizes:
-        raise BadArguments(f"{guests.host}: server {uuid} has no ephemeral disk {device}", field="device")
-    id, size_gb = sizes.get(device, (instance.disk, instance.flavor.root_gb))
+    id, size_gb = _place_of(guests, instance, disk_format, device)
     shown = -1
 
     def watch(done: int, size: int) -> None:
@@ -115,6 +112,47 @@ def receive(
         driver.grow_disk(copy, size_gb)
         driver.owner().folder(disk.parent)
         (file_server.offload if file_server.is_remote(disk) else offload)(atomic_file.move, copy, disk)
+
+
+def restore(guests: Guests, bus: Bus, instance: Instance, disk_format: str, offer: DiskOffer, device: str) -> None:
+    """Implement ComputeAPI.restore_disk."""
+    uuid, driver = instance.uuid, guests.driver.for_server(instance)
+    id, size_gb = _place_of(guests, instance, disk_format, device)
+    check = partial(guests.check, uuid, instance.generation)
+    with guests.work_on(uuid, instance.generation), file_errors(guests, uuid):
+        remember(guests, instance)
+        if file_server.exists(disk := guests.disk(uuid, id)):
+            return
+        with IncomingDisk(bus, offer, driver.state_dir, check) as incoming:
+            if driver.unpack_root(instance, incoming.contents(), offer.size):
+                return
+            driver.owner().folder(disk.parent)
+            part = _unfinished(disk) if guests.shared.has(id) else transfer(guests, uuid, id).with_suffix(".part")
+            try:
+                incoming.save(part, disk_format, driver.owner())
+                crash_point("host.restore.written")
+                driver.grow_disk(part, size_gb)
+                (file_server.offload if file_server.is_remote(disk) else offload)(atomic_file.move, part, disk)
+            finally:
+                file_server.slow_call(Path.unlink, part, missing_ok=True)
+
+
+def _unfinished(disk: Path) -> Path:
+    """Return the file in which a restore writes a disk on shared storage."""
+    return disk.with_name(f".{disk.name}.part")
+
+
+def _place_of(guests: Guests, instance: Instance, disk_format: str, device: str) -> tuple[str, int]:
+    """Return the ID and the GiB of the ephemeral disk `device`, or of the root disk. Raise an error for a bad copy."""
+    driver = guests.driver.for_server(instance)
+    if disk_format != driver.export_format:
+        raise ImageUnusable(
+            f"{guests.host}: the {driver.name} driver does not support {disk_format} disks: choose another host"
+        )
+    sizes = {one.device: (one.beside(instance.disk), one.size_mb // 1024) for one in instance.ephemeral_disks}
+    if device and device not in sizes:
+        raise BadArguments(f"{guests.host}: server {instance.uuid} has no ephemeral disk {device}", field="device")
+    return sizes.get(device, (instance.disk, instance.flavor.root_gb))
 
 
 def link(guests: Guests, instance: Instance, host: str, disk: str) -> None:
@@ -158,7 +196,8 @@ def drop(guests: Guests, uuid: str, generation: int, disk: str) -> None:
         for path in (*guests.files(uuid).glob(disk_name(blanks)), *copies):
             offload(path.unlink, missing_ok=True)
         if guests.shared.has(disk):
-            file_server.call(Path.unlink, guests.disk(uuid, disk), missing_ok=True)
+            for path in (guests.disk(uuid, disk), _unfinished(guests.disk(uuid, disk))):
+                file_server.call(Path.unlink, path, missing_ok=True)
         if record is not None and guests.records.deleted_at_generation(uuid) < record.generation:
             record.generation = max(record.generation, generation)
             record.bases.pop(disk, None)

@@ -39,7 +39,7 @@ declare(
 _ALWAYS_SHAREABLE = {"10:200", "10:229", "166:*", "188:*", *(f"226:{minor}" for minor in range(128, 192))}
 
 
-def resolve(share: Share, state_dir: Path) -> str:
+def resolve(share: Share, state_dir: Path, *, may_be_missing: bool = False) -> str:
     """Return the exact form of a share's source. Raise DriverError if it is missing or must not be shared."""
     if share.kind == USB:
         if device := usb.find(share.source):
@@ -52,7 +52,7 @@ def resolve(share: Share, state_dir: Path) -> str:
     path, what = Path(os.path.realpath(share.source)), f"the directory of share {share.name}"
     if not any(path.is_relative_to(os.path.realpath(one)) for one in CONF.shareable_directories):
         raise DriverError(f"{what} is not below the host's shareable_directories: extend that option in its nova0.conf")
-    if not path.is_dir():
+    if not path.is_dir() and not (may_be_missing and not path.exists()):
         raise DriverError(f"{what} does not exist: create or mount it")
     pools = backends.directories()
     for own in filter(None, (state_dir, cache.configured_directory(state_dir), CONF.shared_storage_path, *pools)):

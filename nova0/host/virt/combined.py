@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -125,6 +125,9 @@ class Combined(_Forwarding, Driver):
 
     def snapshots(self, instance: Instance, directories: list[Path]) -> DiskSnapshots:
         return self.for_server(instance).snapshots(instance, directories)  # The guest may not be defined yet.
+
+    def unpack_root(self, instance: Instance, archive: Iterable[bytes], size: int) -> bool:
+        return self.for_server(instance).unpack_root(instance, archive, size)
 
     def define(self, instance: Instance, disks: GuestDisks) -> None:
         self.for_server(instance).define(instance, disks)

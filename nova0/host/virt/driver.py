@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import secrets
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -310,6 +310,12 @@ class Driver(ABC):
     def grow_disk(self, copy: Path, size_gb: int) -> None:
         """Check a copy that any host exported, and grow it to that size (0: as it is)."""
         raise NotSupported(f"{self.host}: the {self.name} driver cannot import a server's disk")
+
+    def unpack_root(self, instance: Instance, archive: Iterable[bytes], size: int) -> bool:
+        """Create the root disk `instance.disk` from the bytes of an exported copy, without storing that copy.
+
+        Return False without reading them if the driver needs the copy as a file."""
+        return False
 
     def extend_root_disk(self, uuid: str, disk: Path, size_gb: int) -> None:
         """Enlarge a root disk in place, unless it is already that large. A running guest sees the new size."""

@@ -13,7 +13,7 @@ import gevent
 
 from nova0.host.disk.ownership import Owner
 from nova0.host.volumes.storage_daemon import Refused, lent
-from nova0.objects.backup import Bitmaps
+from nova0.objects.backup import BLOCK_BYTES, Bitmaps
 from nova0.objects.errors import VolumeError
 
 JOB = "backup"  # A job and its target node have the same name.
@@ -61,9 +61,14 @@ def begin(
         job |= {"sync": "bitmap", "bitmap": bitmaps.since, "bitmap-mode": "never"}
     actions = [{"type": "blockdev-backup", "data": job}]
     if bitmaps.new:
-        bitmap = {"node": node, "name": bitmaps.new, "persistent": True}
-        actions.insert(0, {"type": "block-dirty-bitmap-add", "data": bitmap})
+        actions.insert(0, new_bitmap(node, bitmaps.new))
     execute("transaction", {"actions": actions})
+
+
+def new_bitmap(node: str, name: str) -> dict[str, Any]:
+    """Return the action that adds a bitmap. It marks whole blocks, so a backup need not download their rest."""
+    bitmap = {"node": node, "name": name, "persistent": True, "granularity": BLOCK_BYTES}
+    return {"type": "block-dirty-bitmap-add", "data": bitmap}
 
 
 def finish(execute: Execute, check: Callable[[], None], job_id: str = JOB) -> None:

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from typing import Any
 
 from nova0.disk_image import inspection
 from nova0.disk_image.layout import BadFormat
+from nova0.host.disk.copies import QemuImg
+from nova0.host.disk.incoming import IncomingDisk
 from nova0.host.disk.ownership import Owner
 from nova0.host.volumes.driver import Check, Image
 from nova0.mesh.streams.files import FileOffer, Files
@@ -57,6 +60,29 @@ class Offered:
         owner.file(path)
         ref = ImageRef(id=volume.id, name="copy", size=size, sha512="0" * 128, disk_format="qcow2")
         return Image(ref, lambda: path)
+
+
+@dataclass(frozen=True)
+class _StreamedImage(Image):
+    disk: IncomingDisk
+
+    def open(self, qemu_img: QemuImg, max_bytes: int) -> tuple[str, int]:
+        return self.disk.name(qemu_img), self.disk.size
+
+
+def streamed(disk: IncomingDisk, path: Path, volume: Volume, owner: Owner) -> Image:
+    """Return a disk of a backup as an image. It is stored in `path` only for a driver that asks for its file."""
+
+    @cache
+    def fetch() -> Path:
+        path.parent.mkdir(mode=0o700, exist_ok=True)
+        disk.save(path, "raw", owner)
+        return path
+
+    if disk.size > volume.size_bytes:
+        raise ImageUnusable(f"the backup's disk ({disk.size} bytes) does not fit a volume of {volume.size_gb} GiB")
+    ref = ImageRef(id=volume.id, name="copy", size=disk.size, sha512="0" * 128, disk_format="raw")
+    return _StreamedImage(ref, fetch, disk)
 
 
 def _virtual_size(path: Path) -> int:

@@ -12,13 +12,15 @@ import gevent
 from gevent.event import Event
 from msgspec.structs import replace
 
+from nova0.host.disk.incoming import IncomingDisk
 from nova0.host.guests.locks import Locks
 from nova0.host.volumes.driver import CAPTURE_SNAPSHOT, GIB, Check, Image, Machine, VolumeDriver
 from nova0.host.volumes.encryption import container
-from nova0.host.volumes.offered import Offered
+from nova0.host.volumes.offered import Offered, streamed
 from nova0.host.volumes.records import Record, Records
+from nova0.mesh.bus import Bus
 from nova0.mesh.errors import StoreMismatch
-from nova0.objects.backup import Bitmaps
+from nova0.objects.backup import Bitmaps, DiskOffer
 from nova0.objects.errors import CaptureInterrupted, ImageUnusable, NoSpace, Stale, VolumeError, VolumeNotFound
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
@@ -324,6 +326,18 @@ class Volumes:
                 try:
                     with self._exports.hold(volume.id):
                         self._fill(driver, volume, image, check, in_place)
+                finally:
+                    offload(atomic_file.remove, path)
+
+    def restore(self, volume: Volume, copy_id: str, bus: Bus, offer: DiskOffer) -> None:
+        with self._errors(volume):
+            driver, path = self._announce(volume), self._copy(volume.id, copy_id).with_suffix(".taken")
+            check = partial(self._refuse_deleted, volume.id)
+            with self._bytes.hold(volume.id), IncomingDisk(bus, offer, self.machine.state_dir, check) as disk:
+                self._admit(volume, whole=False)
+                try:
+                    with self._exports.hold(volume.id):
+                        self._fill(driver, volume, streamed(disk, path, volume, self.machine.owner), check, False)
                 finally:
                     offload(atomic_file.remove, path)
 

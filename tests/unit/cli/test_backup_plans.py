@@ -9,15 +9,16 @@ import pytest
 from nova0.agents.backup_files import BackupFiles
 from nova0.agents.backups import BackupsAgent
 
-from nova0.cli.backups import destinations, recovery_key, retention, storage
-from nova0.cli.backups.repository import Repository
-from nova0.cli.backups.retention import Dated
+from nova0.cli.backups import destinations
 from nova0.cli.failure import Failure
 from nova0.controller.backups import jobs
 from nova0.controller.backups.tables import JobRow, PlanRow
 from nova0.controller.db.backends.factory import open_store
 from nova0.objects.backup_plan import Report, Settings
 from nova0.objects.schedule import Schedule, zone
+from nova0.repository import recovery_key, retention, storage
+from nova0.repository.repository import Repository
+from nova0.repository.retention import Dated
 from nova0.rpcapi.backup_files import PIECE_BYTES
 
 DAY = 86_400
@@ -171,6 +172,5 @@ def test_a_host_stores_a_file_that_needs_several_calls_and_only_in_a_repository(
     for data in (b"", b"a" * PIECE_BYTES, b"a" * PIECE_BYTES + b"b" * PIECE_BYTES + b"c"):
         files.write(name, data)
         assert files.read(name, 1 << 30) == data and files.sizes("backups") == {name: len(data)}
-    assert files.exists(name)
     files.set_aside(name)
-    assert not files.exists(name) and list(files.sizes("backups")) == [f"{name}.damaged"]
+    assert list(files.sizes("backups")) == [f"{name}.damaged"]

@@ -13,14 +13,15 @@ from botocore.exceptions import ClientError
 from nova0.agents.backup_files import BackupFiles
 from nova0.agents.backups import BackupsAgent
 
-from nova0.cli.backups import maintenance, restoring
-from nova0.cli.backups.repository import Damaged, Repository
-from nova0.cli.backups.s3_storage import S3Storage
-from nova0.cli.backups.storage import HostStorage
 from nova0.cli.output import Progress
 from nova0.objects.backup import Extent
 from nova0.objects.backup_plan import S3Login
-from nova0.replica.backup_directory import Directory
+from nova0.processes.backups import restoring
+from nova0.repository import maintenance
+from nova0.repository.directory import Directory
+from nova0.repository.repository import Damaged, Repository
+from nova0.repository.s3_storage import S3Storage
+from nova0.repository.storage import HostStorage
 from tests.unit.cli.test_backup_repository import ID, add, block_of
 
 
@@ -159,6 +160,9 @@ def test_an_object_is_removed_if_its_server_fails_to_read_it_but_not_if_it_is_ar
 
         def copy_object(self, Bucket, Key, CopySource):
             self.get_object(**CopySource)
+
+        def put_object(self, Bucket, Key, Body, ContentMD5):
+            (tmp_path / Key).write_bytes(Body)
 
         def delete_object(self, Bucket, Key):
             (tmp_path / Key).unlink()

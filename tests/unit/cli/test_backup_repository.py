@@ -10,15 +10,16 @@ import uuid
 
 import pytest
 
-from nova0.cli.backups import disk_files, maintenance, recovery_key
-from nova0.cli.backups.client import Capture, Client
-from nova0.cli.backups.manifest import Blob, Manifest, VolumeBackup
-from nova0.cli.backups.repository import BLOCK_BYTES, Damaged, Repository
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
 from nova0.objects.backup import CapturedDisk, Extent, SavedVolume
 from nova0.objects.backup_plan import Settings
 from nova0.objects.volume import Volume, VolumeLabel
+from nova0.processes.backups import disk_files
+from nova0.processes.backups.client import Capture, Client
+from nova0.repository import maintenance, recovery_key
+from nova0.repository.manifest import Blob, Manifest, VolumeBackup
+from nova0.repository.repository import BLOCK_BYTES, Damaged, Repository
 
 ID, KEY = str(uuid.uuid4()), recovery_key.new()
 SAVED = SavedVolume(volume=Volume(id=ID, generation=1, backend="b", size_gb=1), label=VolumeLabel(id=ID), host="h")
@@ -128,19 +129,12 @@ def test_a_damaged_copy_is_not_the_last_copy_of_what_failed_later(repository):
 
 
 def test_blocks_stay_while_another_machine_completes_a_backup(repository, monkeypatch):
-    def sizes(folder):
-        if folder == "blocks/ff":
-            repository.add(manifest)
-        return listed(folder)
-
-    listed, manifest = (
-        repository.storage.sizes,
-        Manifest(made_at=1, controller=repository.write(1, [Extent(0, 1, b"a")])),
-    )
-    monkeypatch.setattr(repository.storage, "sizes", sizes)
+    other = Repository(repository.path, repository.key)
+    manifest = Manifest(made_at=1, controller=other.write(1, [Extent(0, 1, b"a")]))
+    monkeypatch.setattr(repository, "delete_backups", lambda _: other.add(manifest))
     with pytest.raises(Failure, match="another machine"):
         maintenance.delete_unused_blocks(repository)
-    assert repository.has_all([manifest.controller])
+    assert Repository(repository.path, repository.key).has_all([manifest.controller])
 
 
 def test_a_backup_is_not_completed_without_its_blocks_or_its_disk(repository, tmp_path):
@@ -181,6 +175,10 @@ def test_an_encrypted_repository_refuses_exchanged_files_another_key_and_a_chang
     with pytest.raises(Damaged, match="authentication"):
         repository.manifest(names[1])
     marker = json.loads((root / "repository.json").read_text())
+    (root / "repository.json").write_text(json.dumps(marker | {"cluster": "other"}))
+    assert Repository(root, KEY).marker.cluster == "cluster"  # The key authenticates a copy of the marker.
+    for copy in root.glob("backups/*.marker"):
+        copy.unlink()
     cases = [({}, "", "give its recovery key"), ({}, recovery_key.new(), "does not open")]
     for change, key, reason in [
         *cases,
@@ -205,7 +203,7 @@ def test_foreign_directories_and_concurrent_writers_are_refused(repository, tmp_
         with pytest.raises(Failure, match=reason):
             Repository.create(path, cluster, repository.key)
     with repository.locked(), pytest.raises(Failure, match="another backup"):
-        maintenance.prune(repository, 1)
+        maintenance.prune(Repository(repository.path, repository.key), 1)
 
 
 @pytest.mark.parametrize(

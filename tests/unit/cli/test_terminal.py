@@ -197,7 +197,7 @@ def test_a_name_that_is_no_text_is_printed_all_the_same(capsys):
 
 def test_every_command_prints_through_the_guard():
     """No command writes to a descriptor or a raw stream, but those that carry bytes or draw."""
-    allowed = {"secret_show.py", "log.py", "top.py"}
+    allowed = {"secret_show.py", "log.py", "top.py", "backup_fetch.py"}
     for path in Path(commands.__path__[0]).glob("*.py"):
         text = path.read_text()
         assert path.name in allowed or not re.search(r"terminal\.raw|__stdout__|\.buffer|os\.write", text), path.name

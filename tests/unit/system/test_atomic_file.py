@@ -20,8 +20,8 @@ ROOT = Path(__file__).parents[3]
 
 # (file, function) -> why it may write by itself. Everything else goes through nova0.system.atomic_file.
 ALLOWED = {
-    ("nova0/cli/backups/worker.py", "main"): "a pipe, and empty lock files",
-    ("nova0/replica/backup_directory.py", "Directory.set_aside"): "a rename that the next verification can repeat",
+    ("nova0/processes/backups/worker.py", "main"): "a pipe, and empty lock files",
+    ("nova0/repository/directory.py", "Directory.set_aside"): "a rename that the next verification can repeat",
     ("nova0/cli/machine/wait.py", "main"): "the name of the process",
     ("nova0/cli/servers/applications.py", "_upload"): "a scratch directory, which is removed after the upload",
     ("nova0/cli/servers/directory_copy.py", "_extract"): "shutil writes into atomic_file's stream",
@@ -77,7 +77,7 @@ ALLOWED = {
     ("nova0/controller/data_files/pins.py", "unlink"): "a deleted file, which only this run of the controller reads",
     ("nova0/controller/data_files/pins.py", "seal"): "a directory of hard links, which the next start removes",
     ("nova0/controller/data_files/pins.py", "release"): "a directory that is being removed",
-    ("nova0/cli/backups/disk_files.py", "write"): "a scratch directory for qemu-img, whose output is then moved",
+    ("nova0/processes/backups/disk_files.py", "write"): "a scratch directory for qemu-img, whose output is then moved",
     ("nova0/host/volumes/fake.py", "FakeVolumeDriver.copy_out"): "a file aside, which its caller moves into place",
     ("nova0/host/volumes/relay/process.py", "_opened"): "a journal in shared memory, which no disk stores",
     ("nova0/host/volumes/relay/journal.py", "Journal._write"): "the same; a short write is an error",
@@ -119,7 +119,6 @@ ALLOWED = {
     ("nova0/mesh/membership/joining.py", "_set_aside_if_evicted"): "moves files aside",
     ("nova0/host/guests/records.py", "Records._set_aside"): "moves a file aside",
     ("nova0/controller/db/witness.py", "set_aside"): "moves files aside",
-    ("nova0/cli/commands/backup.py", "run"): "a folder for scratch",
     ("nova0/controller/recovery/archive.py", "write"): "a tar into what atomic_file.writing opened",
     ("nova0/controller/recovery/archive.py", "unpack"): "into what atomic_file.writing opened",
     ("nova0/cli/store/restoring.py", "_put_store"): "moves a store that was written whole",
@@ -178,6 +177,15 @@ ALLOWED = {
     ("nova0/processes/demotion.py", "step_down"): "a line on standard error",
     ("nova0/testing/redirection.py", "openstack_redirected"): "a temporary file that lasts for one test",
     ("nova0/host/virt/lxc/driver.py", "LxcDriver.check"): "a temporary directory for a sample configuration",
+    ("nova0/host/disk/incoming.py", "IncomingDisk.save"): "a sparse file, which its caller syncs and renames",
+    ("nova0/host/shares/restoring.py", "finish"): "it moves complete and synced files into a share",
+    ("nova0/host/shares/restoring.py", "_write"): "a file in the hidden directory of an unfinished restore",
+    ("nova0/host/shares/restoring.py", "_fill"): "a file in the hidden directory of an unfinished restore",
+    ("nova0/host/virt/lxc/disks.py", "unpack_stream"): "a pipe",
+    ("nova0/processes/backups/files/browser.py", "Browser._start"): "a temporary directory for sockets",
+    ("nova0/processes/backups/files/guestfs.py", "FileSystems._stream"): "a FIFO",
+    ("nova0/processes/backups/scratch.py", "scratch_directory"): "a temporary directory",
+    ("nova0/repository/locks.py", "_lock"): "an empty lock file",
     ("nova0/host/network/dns_relay.py", "main"): "a PID file, which is read only after this process has exited",
 }  # fmt: skip
 METHODS = {"write_bytes", "write_text"}

@@ -6,16 +6,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from nova0.cli.backups import disk_files, restore_space
-from nova0.cli.backups.manifest import Blob
-from nova0.cli.failure import Failure
 from nova0.host.disk.copies import QemuImg
 from nova0.host.disk.ownership import Owner
 from nova0.host.virt.libvirt.domain.snapshots import InternalSnapshots
 from nova0.host.virt.libvirt.domain_driver import DomainDriver
 from nova0.host.virt.lxc import disks
 from nova0.objects.backup import Extent
-from nova0.processes.node_options import host_name
+from nova0.processes.backups import disk_files
 from nova0.system import free_space
 from nova0.system.free_space import NotEnoughSpace
 
@@ -44,18 +41,6 @@ def test_the_needs_on_one_file_system_add_up(mount):
     free_space.require("it", (one / "new/file", 36 * MIB), (two, 36 * MIB))
     with pytest.raises(NotEnoughSpace, match=f"it needs 37 MiB and a reserve of 4 MiB in {one}, but only 40 MiB are"):
         free_space.require("it", (two, MIB), (one, 20 * MIB), (one / "file", 17 * MIB))
-
-
-def test_a_restore_counts_every_copy_that_this_machine_makes(mount):
-    state, blob = mount("state"), Blob(1 << 30, dict.fromkeys(range(4), "0" * 64))
-    (state / "volumes/local").mkdir(parents=True)
-    restore_space.require(state, [restore_space.Disk(blob, "qcow2", "another", "local")])
-    restore_space.require(state, [restore_space.Disk(blob, "qcow2", host_name())])
-    for disk in (("qcow2", host_name(), "local"), ("root-tar", host_name())):
-        with pytest.raises(Failure, match="the restore: it needs 48 MiB and a reserve"):
-            restore_space.require(state, [restore_space.Disk(blob, *disk)])
-    mount("state/volumes/own")
-    restore_space.require(state, [restore_space.Disk(blob, "qcow2", host_name(), "own")])
 
 
 @pytest.mark.parametrize(("disk_format", "size_mb"), [("raw", 38), ("qcow2", 19)])

@@ -85,7 +85,7 @@ def delete(request: Request, plan_id: str) -> None:
 @route("GET", _BACKUPS, needs="reader", returns={"backups": list})
 def backups(request: Request, server_id: str) -> dict[str, Any]:
     """List the backups that plans have made of a server, newest first."""
-    return {"backups": [_backup_view(one) for one in service.backups_of(request, server_id)]}
+    return {"backups": [backup_view(one) for one in service.backups_of(request, server_id)]}
 
 
 @route(
@@ -129,7 +129,7 @@ def _view(request: Request, plan: BackupPlanRow) -> dict[str, Any]:
     }
 
 
-def _backup_view(backup: PlanBackup) -> dict[str, Any]:
+def backup_view(backup: PlanBackup) -> dict[str, Any]:
     return {
         "id": backup.id,
         "name": backup.name,

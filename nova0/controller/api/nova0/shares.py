@@ -19,6 +19,7 @@ _FIELDS = {
     "host": v.NAME,
     "source": {"type": "string", "maxLength": 4096},
     "read_only": _FLAG,
+    "backup": _FLAG,
 }
 _ATTACHMENT = {"name": v.NAME, "path": {"type": "string", "maxLength": 255}, "read_only": _FLAG, "restart": _FLAG}
 
@@ -39,6 +40,18 @@ def index(request: Request) -> dict[str, Any]:
 )
 def create(request: Request) -> dict[str, Any]:
     return {"share": _view(request, service.create(request, **request.body["share"]), [])}
+
+
+@route(
+    "PATCH",
+    "/shares/<share_id>",
+    needs="admin",
+    body=v.wrapped("share", {"backup": _FLAG}, ["backup"]),
+    returns={"share": object},
+)
+def update(request: Request, share_id: str) -> dict[str, Any]:
+    """Choose whether the backups of the whole cloud save a directory's files."""
+    return {"share": _view(request, *service.update(request, share_id, **request.body["share"]))}
 
 
 @route("DELETE", "/shares/<share_id>", needs="admin", success=204, also=(409,))

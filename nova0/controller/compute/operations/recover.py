@@ -1,4 +1,4 @@
-"""Recover: a lost server gets a new guest from the disk files that `nova0 restore` has staged."""
+"""Recover: a lost server gets a new guest from the disks that `nova0 restore` offers."""
 
 from __future__ import annotations
 
@@ -9,10 +9,9 @@ from nova0.controller.compute.operations.move import Move, MoveState
 from nova0.controller.compute.operations.replacement import Replacement
 from nova0.controller.compute.operations.staged import TRANSFER_TIMEOUT_S, new_disk_id
 from nova0.controller.conductor.operation import Done, Failed, HostSilent, RetryAfter
-from nova0.controller.data_files import staging
+from nova0.controller.data_files import staged_disks, staging
 from nova0.controller.db.compute_tables import InstanceRow, ShelvedFirmwareRow
 from nova0.mesh.errors import FileIncomplete
-from nova0.mesh.streams.files import Files
 from nova0.objects.backup import ROOT_DEVICE
 from nova0.objects.errors import DriverError, ImageUnusable
 
@@ -66,15 +65,20 @@ def send_staged_disk(operation: Replacement[Any], devices: list[str]) -> Done | 
     if not devices:
         return Done()
     context, host = operation.context, operation.target
+    compute = operation.compute(host, on_progress=operation.progress, timeout_s=TRANSFER_TIMEOUT_S)
+    disk, device = (operation.planned()[0], operation.state.format), "" if devices[0] == ROOT_DEVICE else devices[0]
     try:
-        offer = Files(context.bus).offer(staging.path(context.state_dir, operation.uuid, devices[0]), peer=host)
-        operation.compute(host, on_progress=operation.progress, timeout_s=TRANSFER_TIMEOUT_S).receive_disk(
-            operation.planned()[0], operation.state.format, offer, "" if devices[0] == ROOT_DEVICE else devices[0]
+        staged_disks.send(
+            context.bus,
+            staging.path(context.state_dir, operation.uuid, devices[0]),
+            host,
+            lambda offer: compute.restore_disk(*disk, offer, device),
+            lambda offer: compute.receive_disk(*disk, offer, device),
         )
     except (HostSilent, FileIncomplete) as error:
         return operation.again(error)
     except FileNotFoundError:
-        raise Failed("`nova0 restore PATH` was interrupted: run it again") from None
+        raise Failed(staged_disks.INTERRUPTED) from None
     del devices[0]
     operation.next_round()
     return Done(next="transfer" if devices else None)

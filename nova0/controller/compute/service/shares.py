@@ -19,7 +19,7 @@ from nova0.mesh.errors import MeshError
 from nova0.objects import fields
 from nova0.objects.capabilities import Operation
 from nova0.objects.errors import DriverError
-from nova0.objects.share import DEVICE, NESTING, USB, Kind, Share, is_mount_point
+from nova0.objects.share import DEVICE, DIRECTORY, NESTING, USB, Kind, Share, is_mount_point
 
 
 @service_call("compute GET /shares", needs="reader", resource="share")
@@ -32,11 +32,19 @@ def visible(caller: Caller) -> list[tuple[ShareRow, list[InstanceRow]]]:
 
 @service_call("compute POST /shares", needs="admin", resource="share")
 def create(
-    caller: Caller, *, name: str, project_id: str, host: str = "", source: str, read_only: bool = False
+    caller: Caller,
+    *,
+    name: str,
+    project_id: str,
+    host: str = "",
+    source: str,
+    read_only: bool = False,
+    backup: bool = False,
 ) -> ShareRow:
     """Share a directory or a character device by its path, a USB device as VENDOR:PRODUCT[:SERIAL], or "nesting"."""
     kind, source = _parse(source)
     shares.check_read_only(kind, read_only)
+    _check_backup(kind, backup)
     if kind != NESTING:
         source = _check_on_host(caller, Share(id=new_id(), name=name, host=host, kind=kind, source=source))
     elif host or name != NESTING:
@@ -50,11 +58,27 @@ def create(
         if other := ShareRow.get_or_none(host=host, kind=USB, source=source):
             raise Conflict(f"source: the device is already shared as {other.name}.")
         row: ShareRow = ShareRow.create(
-            project_id=project_id, name=name, host=host, kind=kind, source=source, read_only=read_only
+            project_id=project_id, name=name, host=host, kind=kind, source=source, read_only=read_only, backup=backup
         )
         return row
 
     return caller.store.write(record)
+
+
+@service_call("compute PATCH /shares/{id}", needs="admin", resource="share")
+@transactional
+def update(caller: Caller, share_id: str, *, backup: bool) -> tuple[ShareRow, list[InstanceRow]]:
+    """Include a directory in the backups of the whole cloud, or leave it out. Return it with its servers."""
+    if (row := ShareRow.one("id", share_id)) is None:
+        raise NotFound.of("Share", share_id)
+    _check_backup(row.kind, backup)
+    ShareRow.change({"id": share_id}, backup=backup)
+    return ShareRow.known("id", share_id), shares.servers_with(row)
+
+
+def _check_backup(kind: str, backup: bool) -> None:
+    if backup and kind != DIRECTORY:
+        raise BadRequest("backup: only a directory can be backed up.")
 
 
 def _parse(source: str) -> tuple[Kind, str]:

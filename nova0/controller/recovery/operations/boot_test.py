@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import re
 from contextlib import suppress
 
 from nova0.controller.compute.operations.recover import Recover
@@ -58,6 +59,8 @@ class BootTest(CopyWorkflow[BootTestState]):
         log.warning("the boot test of %s has no result: %s", self.state.label, message_of(error))
         if "No valid host was found" in message_of(error):
             return f"no {'volume pool' if self.step == 'await_volumes' else 'host'} has capacity for the copy"
+        if found := re.search(r"only [0-9.]{1,12} [MG]iB are free", message_of(error)):
+            return f"a host lacks the disk space for the copy: {found[0]}"
         where = f"search the controller's log for {self.row.request_id}"
         step = self.context.store.read(self._rejecting_step)
         if step == "start" and not self.state.expected.was_running:

@@ -1,11 +1,11 @@
-"""Recover: a lost volume is created again from the file that `nova0 restore` has staged."""
+"""Recover: a lost volume is created again from the disk that `nova0 restore` offers."""
 
 from __future__ import annotations
 
 from typing import ClassVar
 
 from nova0.controller.conductor.base import Done, Failed, HostSilent, RetryAfter
-from nova0.controller.data_files import staging
+from nova0.controller.data_files import staged_disks, staging
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.hosts import zones
 from nova0.controller.volume import attachments, work
@@ -15,7 +15,6 @@ from nova0.controller.volume.operations.copying import CopyState
 from nova0.controller.volume.scheduler import pool_selection
 from nova0.controller.volume.tables import VolumeRow
 from nova0.mesh.errors import FileIncomplete
-from nova0.mesh.streams.files import Files
 from nova0.objects.backup import ROOT_DEVICE
 from nova0.objects.errors import ImageUnusable, VolumeError
 from nova0.rpcapi.volume import VolumeAPI
@@ -47,17 +46,20 @@ class RecoverVolume(VolumeOperation[RecoverVolumeState]):
         return Done(commit=commit)
 
     def act(self) -> Done | RetryAfter:
-        """Send the file to the pool's host."""
-        file = staging.path(self.context.state_dir, self.uuid, ROOT_DEVICE)
+        """Send the disk to the pool's host."""
         try:
-            self.tell(
-                VolumeAPI.take_copy, self.state.copy_id, Files(self.context.bus).offer(file, peer=self.volume().host)
+            staged_disks.send(
+                self.context.bus,
+                staging.path(self.context.state_dir, self.uuid, ROOT_DEVICE),
+                self.volume().host or "",
+                lambda offer: self.tell(VolumeAPI.restore, self.state.copy_id, offer),
+                lambda offer: self.tell(VolumeAPI.take_copy, self.state.copy_id, offer),
             )
         except (HostSilent, FileIncomplete) as error:
             self.next_round()
             return self.later(error)
         except FileNotFoundError:
-            raise Failed("`nova0 restore PATH` was interrupted: run it again") from None
+            raise Failed(staged_disks.INTERRUPTED) from None
         return Done(commit=lambda: self.finish(attachments.resting_status(self.uuid)))
 
     def failure(self, error: Exception) -> str:

@@ -10,12 +10,13 @@ import os
 import re
 import secrets
 import shlex
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
 import gevent
+import gevent.os
 import msgspec
 from gevent.util import wrap_errors
 
@@ -65,6 +66,36 @@ def unpack(archive: Path, disk: Path, size_gb: int, owner: int) -> list[str]:
         *notes, _ = _above_reserve(part, extract).splitlines()
         offload(atomic_file.move, part, disk)
     return notes
+
+
+def unpack_stream(archive: Iterable[bytes], size: int, disk: Path, size_gb: int, owner: int) -> None:
+    """Do the same as `unpack` with the `size` bytes of an uncompressed archive that is not stored."""
+
+    def feed() -> None:
+        with feeding:
+            for data in (memoryview(one) for one in archive):
+                while data:
+                    data = data[gevent.os.nb_write(feeding.fileno(), data) :]
+
+    free_space.require(_FILES, (disk, size))
+    reader, writer = os.pipe2(os.O_CLOEXEC)
+    os.set_blocking(writer, False)
+    with open(reader, "rb", 0), open(writer, "wb", 0) as feeding:
+        feeder, source = gevent.spawn(wrap_errors(Exception, feed)), f"/proc/{os.getpid()}/fd/{reader}"
+        try:
+            with _new_file_system(disk, disk_bytes := size_gb * GIB or GIB + 4 * size, owner) as part:
+                extract = partial(
+                    _confined, _mount(part), owner, source, "/dev/stdout", "--extract", ".", timeout_s=None
+                )
+                try:
+                    with _unpacking(disk_bytes):
+                        _above_reserve(part, extract)
+                finally:
+                    if isinstance(feeder.value, Exception):  # An archive that is cut off can look complete.
+                        raise feeder.value
+                offload(atomic_file.move, part, disk)
+        finally:
+            feeder.kill()
 
 
 def unpack_shared(archive: Path, directory: Path, size: int, *, is_oci: bool) -> SharedImage:
@@ -213,7 +244,9 @@ def _mount(disk: Path, option: str = "rw") -> str:
     return shlex.join(["mount", "-t", "ext4", "-o", f"loop,nodev,nosuid,noinit_itable,{option}", str(disk)])
 
 
-def _confined(mount: str, owner: int, source: Path | str, target: Path | str, *mode: str) -> str:
+def _confined(
+    mount: str, owner: int, source: Path | str, target: Path | str, *mode: str, timeout_s: float | None = TIMEOUT_S
+) -> str:
     script, cleaner = Path(__file__).with_name("tar.sh"), shlex.join(programs.python_module(tar_filter.__name__))
     arguments = (mount, cleaner, LXC_PATH, owner, source, target, *mode)
-    return machine.run(*PRIVATE_MOUNTS, script, *arguments, timeout_s=TIMEOUT_S)
+    return machine.run(*PRIVATE_MOUNTS, script, *arguments, timeout_s=timeout_s)

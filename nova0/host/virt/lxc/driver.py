@@ -398,6 +398,13 @@ class LxcDriver(ContainerControl):
             if layout.packed(file.read(layout.HEAD_BYTES)) != "tar":
                 raise ImageUnusable(f"{self.host}: importing a disk: the copy is not a tar archive")
 
+    def unpack_root(self, instance: Instance, archive: Iterable[bytes], size: int) -> bool:
+        with self.step(f"restoring the disk of guest {instance.uuid}"):
+            guest = self._guests.get(instance.uuid) or self._add(instance)
+            if not (disk := guest.disk(disk_name(instance.disk))).exists():
+                files.unpack_stream(archive, size, disk, instance.flavor.root_gb, self.first_id_of(guest))
+        return True
+
     def has_started(self, guest: Guest) -> bool:
         if Setup.of(guest).is_application:
             return (guest.directory / helper.STARTED).exists()

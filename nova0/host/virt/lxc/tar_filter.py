@@ -51,7 +51,7 @@ class Filter:
 
     def copy(self, source: IO[bytes], write: Callable[[bytes], object]) -> None:
         """Write the filtered and uncompressed archive. Raise one of _DAMAGED, or OSError."""
-        magic = os.pread(source.fileno(), 6, 0)
+        magic = os.pread(source.fileno(), 6, 0) if source.seekable() else b""
         if magic.startswith(b"\x1f\x8b"):
             source = cast(IO[bytes], gzip.GzipFile(fileobj=source, mode="rb"))
         elif magic == b"\xfd7zXZ\0":

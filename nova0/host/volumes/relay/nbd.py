@@ -96,6 +96,27 @@ def open_export(server: Peer, names: Sequence[str]) -> Session:
     raise ProtocolError("the server does not have the export")
 
 
+def read(server: Peer, offset: int, length: int) -> bytes:
+    """Return a range of the export, from a server that answers with one chunk. Raise ConnectionError."""
+    _ask(server, READ, offset, length, 8 + length)
+    server.read(8)
+    return server.read(length)
+
+
+def hole_at(server: Peer, offset: int, max_length: int) -> int:
+    """Return the bytes from `offset` that the export does not store, from a server that answers with one extent."""
+    _ask(server, BLOCK_STATUS, offset, max_length, 12)
+    _, length, flags = struct.unpack(">III", server.read(12))
+    return min(length, max_length) if flags & 1 else 0
+
+
+def _ask(server: Peer, command: int, offset: int, length: int, expected_bytes: int) -> None:
+    server.send(REQUEST.pack(REQUEST_MAGIC, 0, command, 0, offset, length))
+    _, _, kind, _, size = CHUNK.unpack(server.read(CHUNK.size))
+    if kind >= CHUNK_ERROR or size != expected_bytes:
+        raise ProtocolError("the server refused a request")
+
+
 def accept(client: Peer, session: Session) -> None:
     """Run a server's handshake for the unnamed export. The client must negotiate structured replies, as QEMU does."""
     client.send(_GREETING + struct.pack(">H", _FIXED_NEWSTYLE))

@@ -7,6 +7,7 @@ import { servers, useData } from "../live.js";
 import { buttonsColumn, Table, timeColumn } from "../table.js";
 import { html } from "../view.js";
 import { Badge, Card, loaded, Screen } from "../widgets.js";
+import { BackupFiles } from "./backup_files.js";
 import { CloudPlans, DeletedServers, Restores } from "./cloud_backups.js";
 import { errorsOf, scheduleOf, usePlans, useUnprotected, volumeLabel } from "./plan_data.js";
 
@@ -50,8 +51,13 @@ export function removePlan(plan) {
   confirmDelete(t("Delete this backup plan?"), t("The backups that it has made are kept."), () => nova0.delete(`/backup-plans/${plan.id}`));
 }
 
-export default function Backups() {
+export default function Backups({ words }) {
+  return words.length ? html`<${BackupFiles} words=${words} />` : html`<${Plans} />`;
+}
+
+function Plans() {
   const [state, unprotected] = [usePlans(), useUnprotected()];
+  const hasCloudPlan = useData(["backup_plans"], async () => !may("admin") && (await nova0.get("/unprotected-servers")).has_cloud_plan).data;
   const warning = useData(["backup_plans", "quotas"], quotaWarning).data;
   const volumes = useData(["volumes"], () => volume.list("/volumes", "volumes")).data ?? [];
   const own = (servers.use().data ?? []).filter((one) => one.tenant_id === session.value?.project.id);
@@ -80,6 +86,7 @@ export default function Backups() {
   return html`<${Screen} title=${t("Backup plans")} actions=${actions} same=${same()}>
     ${warning && html`<p class="problem">${warning}</p>`}
     ${unprotected && html`<p class="note">${unprotected}</p>`}
+    ${hasCloudPlan && html`<p class="note">${t("An administrator's plan backs up the whole cloud. Each server lists those backups as its restore points.")}</p>`}
     <${CloudPlans} />
     ${loaded(state, (rows) => html`<${Table} label=${t("Backup plans")} columns=${columns} rows=${rows} empty=${empty} />`)}
     <${DeletedServers} /><${Restores} />

@@ -1,12 +1,13 @@
 // The plans that back up the whole cloud, and the restores from them. Only an administrator sees these.
 import { may, nova0 } from "../api.js";
 import { ask, attempt, toast } from "../dialog.js";
-import { ago, time } from "../format.js";
+import { ago, bytes, time } from "../format.js";
 import { t } from "../language.js";
 import { useData } from "../live.js";
 import { buttonsColumn, Table, timeColumn } from "../table.js";
 import { html } from "../view.js";
 import { Badge, Card, Copyable, Facts } from "../widgets.js";
+import { filesAction } from "./backup_files.js";
 
 const MAX_LINES = 5;
 
@@ -28,7 +29,7 @@ function Job({ of }) {
 }
 
 function Plan({ plan }) {
-  const start = (kind) => attempt(() => nova0.post(`/cloud-backup-plans/${plan.id}/run`, { backup_job: { kind } }));
+  const start = (kind) => attempt(() => nova0.post(`/cloud-backup-plans/${plan.id}/run`, { backup_job: { kind, within_budget: kind === "test" } }));
   const job = (kind) => html`<${Job} of=${plan.jobs.find((one) => one.kind === kind) ?? plan[`last_${kind}`]} />`;
   const actions = html`<button disabled=${plan.paused} onClick=${start("backup")}>${t("Back up now")}</button>
     <button disabled=${plan.paused || !plan.last_backup} onClick=${start("test")}>${t("Test now")}</button>`;
@@ -41,6 +42,8 @@ function Plan({ plan }) {
       [t("Backups to keep"), t("The newest {keep_last}, {keep_daily} daily, {keep_weekly} weekly and {keep_monthly} monthly", plan)],
       [t("Also kept"), t("All backups of the last {keep_all_hours} hours, and the last scheduled one", plan)],
       [t("Backups from before the plan"), plan.existing_backups?.length !== 0 && t("Kept until you delete them")],
+      [t("Disks"), plan.disks.length > 1 && plan.disks.map((one) => `${one.id} (${one.last_backup_at ? ago(one.last_backup_at) : t("Not run yet")})`).join(", ")],
+      [t("Downloads in 30 days"), plan.monthly_download && [t("At most {ratio} times the repository's size", plan.monthly_download), plan.monthly_download.bytes && bytes(plan.monthly_download.bytes)].filter(Boolean).join(": ")],
       [t("Not included"), plan.omits.join("; ")],
       [t("Last backup"), job("backup")],
       [t("Last test"), job("test")],
@@ -91,7 +94,7 @@ export function DeletedServers() {
     { title: t("Name"), class: "main", cell: (one) => one.server_name },
     { title: t("Stored in"), class: "wide", cell: (one) => one.destination },
     timeColumn(t("Last backup"), (one) => one.created_at),
-    buttonsColumn((one) => [[t("Restore"), () => restoreFrom(one, "replace")], [t("Restore a disk as a volume"), () => restoreFrom(one, "disk")]]),
+    buttonsColumn((one) => [[t("Restore"), () => restoreFrom(one, "replace")], [t("Restore a disk as a volume"), () => restoreFrom(one, "disk")], filesAction(t("Files"), "server", one.server_id, one.id)]),
   ];
   return points.length > 0 && html`<${Card} title=${t("Deleted servers")} icon="servers">
     <${Table} brief label=${t("Deleted servers")} columns=${columns} rows=${points} />

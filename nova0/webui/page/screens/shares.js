@@ -7,6 +7,7 @@ import { servers, useData } from "../live.js";
 import { buttonsColumn, Table } from "../table.js";
 import { html } from "../view.js";
 import { Card, Copyable, loaded, Screen } from "../widgets.js";
+import { filesAction } from "./backup_files.js";
 import { CONTAINER, serverMode, supports, useDrivers } from "./server/drivers.js";
 import { hostOf, isIdleIn } from "./server/status.js";
 
@@ -47,8 +48,9 @@ async function create(projects) {
       { name: "host", label: t("Host"), options: services.map(({ host }) => [host, host]).sort() },
       { name: "project_id", label: t("Project"), options: options(byName(projects)), initial: session.value?.project.id },
       { name: "read_only", label: t("Read-only"), type: "checkbox" },
+      { name: "backup", label: t("Include in backups"), type: "checkbox" },
     ],
-    run: (values) => nova0.post("/shares", { share: { ...values, read_only: Boolean(values.read_only) } }),
+    run: (values) => nova0.post("/shares", { share: { ...values, read_only: Boolean(values.read_only), backup: Boolean(values.backup) } }),
   });
 }
 
@@ -121,9 +123,12 @@ export default function Shares() {
     may("admin") && { title: t("Host"), class: "wide", cell: (one) => one.host },
     may("admin") && { title: t("Directory or device"), class: "wide", cell: (one) => one.source },
     may("admin") && { title: t("Project"), class: "wide", cell: (one) => projects?.find(({ id }) => id === one.project_id)?.name },
+    { title: t("Backups"), class: "wide", cell: (one) => isDirectory(one) && (one.backup ? t("Included") : t("Not included")) },
     { title: t("Servers"), class: "prose", cell: (share) => share.attachments.map((one, at) => html`${at > 0 && ", "}<a href="#/servers/${one.server_id}">${one.server}</a>`) },
     may("member") && buttonsColumn((share) => [
       all.some((one) => canAttach(share, one)) && [t("Attach"), () => attach([share], byName(all.filter((one) => canAttach(share, one))))],
+      may("admin") && isDirectory(share) && [share.backup ? t("Leave out of backups") : t("Include in backups"), attempt(() => nova0.patch(`/shares/${share.id}`, { share: { backup: !share.backup } }))],
+      share.backup && filesAction(t("Restore points"), "share", share.id),
       may("admin") && !share.attachments.length && [t("Delete"), () => remove(share), "destructive"],
     ]),
   ];

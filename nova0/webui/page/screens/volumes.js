@@ -8,6 +8,7 @@ import { statusBadge } from "../statuses.js";
 import { buttonsColumn, Table, timeColumn } from "../table.js";
 import { html } from "../view.js";
 import { Badge, Card, loaded, Screen } from "../widgets.js";
+import { filesAction } from "./backup_files.js";
 import { mountsVolumes, serverMode, supports, useDrivers } from "./server/drivers.js";
 import { bootableImages, imageOptions, mountProperties } from "./server/choices.js";
 import { Graphs, spaceColumn, useUsage } from "./usage.js";
@@ -99,6 +100,7 @@ function buttonsOf(one, servers, backups) {
     }),
     one.attachments.length === 1 && [t("Detach"), () => detach(one, one.attachments[0].server_id)],
     ...copyActions(one, backups),
+    filesAction(t("Restore points"), "volume", one.id),
     !one.attachments.length && dialogAction(t("Delete"), {
       text: t("All data on {name} will be lost.", { name: nameOf(one) }),
       danger: true,

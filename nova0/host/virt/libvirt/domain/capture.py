@@ -16,7 +16,7 @@ from typing import Any
 from nova0.host.disk import copies, overlay
 from nova0.host.disk.ownership import Owner
 from nova0.host.virt.libvirt.domain import backup
-from nova0.host.virt.libvirt.library import libvirt
+from nova0.host.virt.libvirt.library import execute_qmp, libvirt
 from nova0.host.volumes import backup_job
 from nova0.host.volumes.storage_daemon import ANSWER_S, StorageDaemon
 from nova0.objects.backup import Bitmaps
@@ -87,12 +87,25 @@ def _begin(domain: Any, targets: dict[Path, Path], bitmaps: Bitmaps) -> bool:
     try:
         if incremental := bool(bitmaps.since) and _redefine(domain, _checkpoint(bitmaps.since, names)):
             ET.SubElement(job, "incremental").text = bitmaps.since
-        checkpoint = _checkpoint(bitmaps.new, names) if bitmaps.new else None
-        domain.backupBegin(ET.tostring(job, "unicode"), checkpoint, libvirt.VIR_DOMAIN_BACKUP_BEGIN_REUSE_EXTERNAL)
+        if bitmaps.new:
+            _add_bitmaps(domain, names, bitmaps.new)
+        domain.backupBegin(ET.tostring(job, "unicode"), None, libvirt.VIR_DOMAIN_BACKUP_BEGIN_REUSE_EXTERNAL)
     finally:
         with suppress(libvirt.libvirtError):  # The next backup tries again.
             _forget_checkpoints(domain)
     return incremental
+
+
+def _add_bitmaps(domain: Any, devices: list[str], name: str) -> None:
+    """Start a bitmap through QMP, because libvirt cannot set its granularity.
+
+    It starts a moment before the copy, so the next backup at most copies a few unchanged blocks.
+    """
+    definition = ET.fromstring(domain.XMLDesc())  # noqa: S314 - libvirt wrote it
+    paths = (f"devices/disk/target[@dev='{device}']/../source" for device in devices)
+    indexes = [source.attrib["index"] for path in paths for source in definition.iterfind(path)]
+    actions = [backup_job.new_bitmap(f"libvirt-{index}-format", name) for index in indexes]
+    execute_qmp(domain, "transaction", {"actions": actions})
 
 
 def _redefine(domain: Any, text: str) -> bool:

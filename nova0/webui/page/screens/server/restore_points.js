@@ -7,6 +7,7 @@ import { useData } from "../../live.js";
 import { buttonsColumn, Table } from "../../table.js";
 import { html } from "../../view.js";
 import { Badge, Card, loaded } from "../../widgets.js";
+import { filesAction } from "../backup_files.js";
 import { restoreFrom, Restores } from "../cloud_backups.js";
 
 const REFRESH_MS = 30_000; // A member gets no event from a plan for the whole cloud.
@@ -21,28 +22,33 @@ function restoreOwn(server, backup) {
   });
 }
 
+function placeOf(one) {
+  if (one.source === "project") return one.stored_in;
+  return html`${one.destination ?? t("A backup of the whole cloud")} ${one.protected && html`<${Badge} tone="good">${t("Protected")}<//>`}`;
+}
+
 function testOf({ test }) {
   const [tone, label] = { passed: ["good", t("Passed")], failed: ["bad", t("Failed")] }[test?.result] ?? ["idle", t("Not tested")];
   return html`<${Badge} tone=${tone}>${label}<//>${test?.time && html` <small title=${time(test.time)}>${[ago(test.time), test.detail].filter(Boolean).join(": ")}</small>`}`;
 }
 
+export const useRestorePoints = (server) => useData(["backup_plans", "images", "volumes", { kind: "servers", id: server.id }],
+  () => nova0.list(`/servers/${server.id}/restore-points`, "restore_points"), [server.id], REFRESH_MS);
+
 export function RestorePoints({ server }) {
-  async function load() {
-    const lists = [nova0.list("/restore-points", "restore_points", { server_id: server.id }), nova0.list(`/servers/${server.id}/plan-backups`, "backups")];
-    return (await Promise.all(lists)).flat().sort((a, b) => date(b.created_at) - date(a.created_at));
-  }
   function buttons(one) {
     if (!one.test) {
       const copy = one.image_id && [t("Launch a copy"), () => (location.hash = `#/launch/${one.image_id}`)];
       return one.status === "available" ? [[t("Restore"), () => restoreOwn(server, one), "destructive"], copy] : [];
     }
     const modes = [[t("Restore"), "replace", "destructive"], [t("Restore as a copy"), "copy"], [t("Restore a disk as a volume"), "disk"]];
-    return may("admin") ? modes.map(([label, mode, tone]) => [label, () => restoreFrom(one, mode), tone]) : [];
+    const restores = may("admin") ? modes.map(([label, mode, tone]) => [label, () => restoreFrom(one, mode), tone]) : [];
+    return [filesAction(t("Files"), "server", server.id, one.id), ...restores];
   }
-  const state = useData(["backup_plans", "images", "volumes", { kind: "servers", id: server.id }], load, [], REFRESH_MS);
+  const state = useRestorePoints(server);
   const columns = [
     { title: t("Created"), class: "main", order: (one) => date(one.created_at), cell: (one) => html`${time(one.created_at)} <small>${ago(one.created_at)}</small>` },
-    { title: t("Stored in"), class: "prose", isBelow: true, cell: (one) => one.stored_in ?? one.destination ?? t("A backup of the whole cloud") },
+    { title: t("Stored in"), class: "prose", isBelow: true, cell: placeOf },
     { title: t("Last test"), class: "prose", isBelow: true, cell: testOf },
     may("member") && buttonsColumn(buttons),
   ];

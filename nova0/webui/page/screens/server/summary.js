@@ -19,6 +19,7 @@ import { bootableImages, marked, MOUNT, START_DELAY, START_ORDER } from "./choic
 import { Connect } from "./connect.js";
 import { isOci, serverKind, supports } from "./drivers.js";
 import { rebuild, saveAsImage } from "./operations.js";
+import { useRestorePoints } from "./restore_points.js";
 import { hostOf } from "./status.js";
 
 function CdDrive({ server }) {
@@ -110,6 +111,7 @@ function Copies({ server, label, rows, empty }) {
 function ImagesAndBackups({ server }) {
   const state = useData(["images"], () => image.list("/images", "images", { instance_uuid: server.id, owner: server.tenant_id }));
   const plans = (useData(["backup_plans"], listPlans).data ?? []).filter((one) => one.server_id === server.id || (one.project_id === server.tenant_id && server.tags?.includes(one.tag)));
+  const points = (useRestorePoints(server).data ?? []).filter((one) => one.status === "available");
   const mayPlan = may("member") && server.tenant_id === session.value?.project.id;
   const copies = (label, isBackup, empty) => loaded(state, (all) =>
     html`<${Copies} server=${server} label=${label} rows=${all.filter((one) => (one.image_type === "backup") === isBackup)} empty=${empty} />`);
@@ -122,7 +124,8 @@ function ImagesAndBackups({ server }) {
         <span>${scheduleOf(one)} <small class="error">${errorsOf(one)[0]}</small></span>
         ${mayPlan && !one.tag && html`<button class="destructive" onClick=${() => removePlan(one)}>${t("Delete the plan")}</button>`}
       </li>`)}</ul>`}
-      ${copies(t("Backups"), true, { title: t("No backups yet."), text: !plans.length && t("A backup plan copies the server's disk and volumes every day or week.") })}
+      ${points.length > 0 && html`<p><a href="#/servers/${server.id}/backups">${t("Restore points: {count}. The newest is of {time}.", { count: points.length, time: time(points[0].created_at) })}</a></p>`}
+      ${(!points.length || state.data?.some((one) => one.image_type === "backup")) && copies(t("Backups"), true, { title: t("No backups yet."), text: !plans.length && t("A backup plan copies the server's disk and volumes every day or week.") })}
     <//>`;
 }
 

@@ -1,0 +1,56 @@
+"""Provides a local directory for a copy of the database, because SQLite does not work on many network mounts."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import shutil
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from nova0.system import free_space
+
+MIN_BYTES, PREFIX = 32 << 20, "nova0-backup-scratch-"
+
+
+@contextmanager
+def scratch_directory(state_path: Path) -> Iterator[Path]:
+    """Yield an empty directory below `state_path`, and remove those that killed processes have left.
+
+    If that disk is full, which is when a backup matters most, the directory is in /var/tmp, /tmp or /dev/shm.
+    """
+    needed = MIN_BYTES + 3 * sum(free_space.allocated(state_path / one) for one in ("store.sqlite", "store.sqlite-wal"))
+    places = (state_path / "run", Path("/var/tmp"), Path("/tmp"), Path("/dev/shm"))  # noqa: S108
+    for old in (one for place in places for one in place.glob(f"{PREFIX}*")):
+        with suppress(OSError), _locked(old) as is_abandoned:
+            if is_abandoned and old.lstat().st_uid == os.geteuid() and any(old.iterdir()):
+                shutil.rmtree(old)
+    parent = next((one for one in places if _has_space(one, needed)), places[0])
+    directory = Path(tempfile.mkdtemp(prefix=PREFIX, dir=parent))
+    with _locked(directory):
+        try:
+            yield directory
+        finally:
+            shutil.rmtree(directory)
+
+
+@contextmanager
+def _locked(directory: Path) -> Iterator[bool]:
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+    try:
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            is_held = True
+        except BlockingIOError:
+            is_held = False
+        yield is_held
+    finally:
+        os.close(descriptor)
+
+
+def _has_space(directory: Path, needed: int) -> bool:
+    with suppress(OSError):
+        return shutil.disk_usage(directory).free >= needed
+    return False
