@@ -70,6 +70,8 @@ nav:
   - Back up and restore:
       - how-to/snapshots.md
       - how-to/backup.md
+      - how-to/backup-destinations.md
+      - how-to/restore-files.md
       - how-to/restore.md
       - how-to/evacuate.md
   - Monitor and troubleshoot:
@@ -114,6 +116,7 @@ nav:
       - reference/input-files.md
       - reference/web-ui.md
       - reference/backups.md
+      - reference/repository-format.md
       - reference/alerts.md
       - reference/glossary.md
       - reference/drivers.md
