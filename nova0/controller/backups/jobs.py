@@ -52,9 +52,12 @@ def due() -> list[tuple[PlanRow, JobKind, str]]:
 
 
 def enqueue(plan: PlanRow, kind: JobKind, cause: str, restore: Restore | None = None) -> JobRow:
-    """Return a new job, or the plan's unfinished job that does the same."""
+    """Return a new job, or the plan's unfinished job that does the same. A requested test ignores the budget."""
     notify(Topic.BACKUPS)
+    exceeds_budget = (kind, cause) == ("test", "request") and plan.settings.budget_percent(plan.destination)
     for job in unfinished():
+        if exceeds_budget and job.cause in ("schedule", "sample"):
+            continue
         if (job.plan_id, job.kind, job.restore) == (plan.id, kind, restore):
             if cause == "request" and job.cause != cause:
                 JobRow.change({"uuid": job.uuid}, cause="joined")

@@ -153,6 +153,20 @@ def test_the_last_scheduled_backup_outlasts_any_number_of_requests(tmp_path):
         store.write(scenario)
 
 
+@pytest.mark.parametrize("cause", ["schedule", "sample"])
+@pytest.mark.parametrize(("destination", "is_shared"), [("/nas", True), ("s3://backups/lab", False)])
+def test_a_requested_test_does_not_settle_for_one_within_a_budget(tmp_path, cause, destination, is_shared):
+    def scenario():
+        jobs.begin(running := jobs.enqueue(plan, "test", cause))
+        requested = jobs.enqueue(plan, "test", "request")
+        assert (requested.uuid == running.uuid) == is_shared
+        assert jobs.enqueue(plan, "test", "request").uuid == requested.uuid
+
+    plan = PlanRow(id="plan", destination=destination, settings=Settings())
+    with closing(open_store(tmp_path / "store.sqlite")) as store:
+        store.write(scenario)
+
+
 def test_a_host_stores_a_file_that_needs_several_calls_and_only_in_a_repository(tmp_path):
     class Client:
         def ask(self, method, **arguments):
