@@ -120,7 +120,7 @@ def test_a_restore_names_its_need_first_and_succeeds_with_it(lab, tmp_path):
         ("restore", str(tmp_path / "backups"), "--server", "large", "--replace", "--yes"),
     )
 
-    filler = small_disk.fill(state, leave=800 << 20)
+    filler = small_disk.fill(state, leave=500 << 20)
     refusal = json.dumps(lab._run("lab1", restore, 120, "").__dict__)
     needed = int(re.search(r"it needs (\d+) MiB and a reserve of 256 MiB", refusal)[1]) << 20
     assert lab.shell("large", "cat /data/file") == "changed"
