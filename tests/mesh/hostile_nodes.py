@@ -40,7 +40,7 @@ KINDS = {
 # for types with a form
 SOME = (1, 100, "a", UUID, "0" * 32, "10.0.0.1", "10.0.0.0/24", "52:54:00:00:00:01", "ingress", "IPv4", "vdb")
 SOME += ("images/a", "token.key", "https://bmc.invalid", "CUSTOM_BAREMETAL_A", "nas.invalid:3260", "iqn.a/1")
-SOME += ((UUID,), ("10.0.0.1",), "/x", "repository.json", "backups")
+SOME += ((UUID,), ("10.0.0.1",), (b"a",), "/x", "repository.json", "backups")
 
 
 def fits(value, kind) -> bool:

@@ -192,7 +192,8 @@ def _verify_cloud_plan(cloud, admin, server, place, stored):
         return json.loads(cloud.nova0("lab1", "backup", "list", str(place), "--json", *words, **more))["backups"]
 
     assert (shown()["time"], shown()["keep_last"], shown()["encrypted"]) == ("04:15", 2, bool(stored["key"]))
-    assert (listed("--key-file", "-", stdin=stored["key"]) if stored["key"] else listed()) == stored["backups"]
+    backups = [{"shares": [], "protected": False} | one for one in stored["backups"]]  # Release 0.4.0 had neither.
+    assert (listed("--key-file", "-", stdin=stored["key"]) if stored["key"] else listed()) == backups
     wait_until(lambda: not shown()["jobs"], "the missed run has ended", timeout_s=120)
     cloud.nova0("lab1", "backup-plan", "set", stored["id"], "--to", str(place))
     repository = Repository(place, stored["key"] or "")
@@ -203,7 +204,7 @@ def _verify_cloud_plan(cloud, admin, server, place, stored):
     only_newest = "--keep", "1", "--keep-daily", "0", "--keep-weekly", "0", "--keep-monthly", "0"
     cloud.nova0("lab1", "backup-plan", "set", stored["id"], *only_newest)
     _back_up(cloud, "backup-plan", "run", stored["id"])
-    *before_the_plan, _ = stored["backups"]
+    *before_the_plan, _ = backups
     assert listed()[: len(before_the_plan)] == before_the_plan
 
 
