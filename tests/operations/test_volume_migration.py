@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from contextlib import contextmanager
 from dataclasses import replace
+from types import SimpleNamespace
 
 import gevent
 import pytest
+from gevent.event import Event
 from msgspec import structs
 
 from nova0.controller.conductor import signals
@@ -14,7 +16,9 @@ from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import DeferredCallRow, OperationRow
 from nova0.controller.hosts import retry
 from nova0.controller.recovery import inventory
+from nova0.controller.volume.operations import delete
 from nova0.controller.volume.scheduler import pools, takeover
+from nova0.controller.volume.servers import exports
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeExportRow, VolumeRow, VolumeSnapshotRow
 from nova0.host.operations import by_person
 from nova0.host.volumes import volumes as host_volumes
@@ -462,6 +466,7 @@ def test_the_old_place_can_be_chosen_if_the_new_host_is_lost_at_the_decision(wor
     monkeypatch.setattr(inventory, "RECONNECT_TIMEOUT_S", 0)
     volume = world.new_volume()
     old = one_place(world, volume)
+    waiting, chosen = Event(), Event()
     new = max(set(HOSTS) - {old, CONTROLLER})
     with world.held("drop_copy", "after") as reached:
         migrate(world, volume, new)
@@ -472,7 +477,17 @@ def test_the_old_place_can_be_chosen_if_the_new_host_is_lost_at_the_decision(wor
         monkeypatch.setattr(world.conductor.controller.bus, "evicted_hosts", lambda: {new: ("", 0.0)})
         world.wait_idle()
         assert differences(world)[volume].detail.endswith("the database uses none")
+    else:  # The deletion has read its row, and continues only after the choice.
+
+        def deliver_late(*arguments):
+            waiting.set()
+            chosen.wait()
+            return exports.deliver(*arguments)
+
+        monkeypatch.setattr(delete, "exports", SimpleNamespace(**vars(exports) | {"deliver": deliver_late}))
+        waiting.wait()
     assert differences(world, apply=True, choose=[f"{volume}@{old}"])[volume].applied
+    chosen.set()
     world.conductor.close_volume_exports()
     world.wait_idle()
     assert volume in world.machines[old].volumes.drivers["fake"].volumes

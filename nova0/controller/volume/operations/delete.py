@@ -50,7 +50,7 @@ class Delete(VolumeOperation[DeleteVolumeState]):
                 return Done(commit=self._forget)
             return RetryAfter(seconds=retry.DELETION.pause_s)  # the new place has yet to hear that it is the volume
         try:
-            if row.host:
+            if self.volume().host:  # Meanwhile, `nova0 store accept` may have made this copy the volume.
                 self.tell(VolumeAPI.delete)
         except (HostSilent, NoSpace, VolumeError) as error:
             if not (isinstance(error, HostSilent) or self.state.of_migration):  # Such a copy has no user who retries.
