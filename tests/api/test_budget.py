@@ -316,6 +316,8 @@ def test_no_change_of_what_thousands_use_keeps_the_loop_or_the_store(crowd):
 
     demo, network, subnet, port, group = crowd.store.read(first)
     server = crowd.servers[0]
+    for path in (f"/network/v2.0/networks/{network}", f"/v2.1/servers/{server}"):  # A first request loads its service.
+        crowd.ask("GET", path)
     rule = {"security_group_id": group, "direction": "ingress", "ethertype": "IPv4", "remote_group_id": group}
     slaac = {"network_id": network, "cidr": "fd00::/64", "ip_version": 6, "ipv6_address_mode": "slaac"}
     limits = {"instances": 20_000, "cores": 20_000, "ram": 20_000_000}

@@ -115,15 +115,21 @@ class QemuImg(ExitStack):
         """Return the bytes of a copy of the disk that the arguments in `source` name."""
         return int(json.loads(self.run(["measure", "--output=json", "-O", "qcow2", *source], check))["required"])
 
-    def copy_to_file(self, source: list[str], disk_format: str, target: Path, check: Callable[[], None]) -> None:
-        """Copy the disk that the arguments in `source` name into a file. Raise NotEnoughSpace at the reserve."""
+    def copy_to_file(
+        self, source: list[str], disk_format: str, target: Path, check: Callable[[], None], bypasses_cache: bool = False
+    ) -> None:
+        """Copy the disk that the arguments in `source` name into a file. Raise NotEnoughSpace at the reserve.
+
+        A large copy that `bypasses_cache` needs less CPU time, and does not evict the cached data of running guests.
+        """
         file_server.require_space("a copy of the disk", target, self.measure(source, check))
 
         def check_with_space() -> None:
             check()
             file_server.require_space("a copy of the disk", target)
 
-        self.run(["convert", "-O", disk_format, *source, self.name(target)], check_with_space)
+        cache = ["-t", "none"] if bypasses_cache and file_server.supports_direct_io(target) else []
+        self.run(["convert", *cache, "-O", disk_format, *source, self.name(target)], check_with_space)
 
     def run(self, words: list[str], check: Callable[[], None] = lambda: None) -> bytes:
         """Run qemu-img and return its standard output. An error that `check` raises ends the program."""

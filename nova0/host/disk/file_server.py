@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import errno
+import os
+import posix
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -49,3 +52,14 @@ def require_space(what: str, path: Path, count: int = 0) -> None:
 def exists(path: Path) -> bool:
     """Return whether a local or remote path exists."""
     return call(Path.exists, path)
+
+
+def supports_direct_io(path: Path) -> bool:
+    """Return whether a local or remote file can be opened without the page cache. Raise OSError."""
+    try:
+        call(lambda place: posix.close(os.open(place, os.O_RDONLY | os.O_DIRECT)), path)
+    except OSError as error:
+        if error.errno != errno.EINVAL:
+            raise
+        return False
+    return True

@@ -68,7 +68,7 @@ class IncomingDisk(ExitStack):
         owner.file(target)
         if disk_format == "qcow2":
             with QemuImg(owner) as qemu_img:
-                qemu_img.copy_to_file([self.name(qemu_img)], "qcow2", target, self._check)
+                qemu_img.copy_to_file([self.name(qemu_img)], "qcow2", target, self._check, bypasses_cache=True)
             return
         file_server.require_space("the disk", target, self._offer.data_bytes)
         with open(target, "r+b") as file:

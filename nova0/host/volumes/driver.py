@@ -51,6 +51,7 @@ class Image:
 
     ref: ImageRef
     fetch: Callable[[], Path]
+    is_restored: ClassVar[bool] = False  # It is a disk of a backup, which can be far larger than the memory.
 
     def open(self, qemu_img: QemuImg, max_bytes: int) -> tuple[str, int]:
         """Fetch and inspect the image, and return its name for qemu-img and its virtual size in bytes."""

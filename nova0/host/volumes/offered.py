@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import Any, ClassVar
 
 from nova0.disk_image import inspection
 from nova0.disk_image.layout import BadFormat
@@ -65,6 +65,7 @@ class Offered:
 @dataclass(frozen=True)
 class _StreamedImage(Image):
     disk: IncomingDisk
+    is_restored: ClassVar[bool] = True
 
     def open(self, qemu_img: QemuImg, max_bytes: int) -> tuple[str, int]:
         return self.disk.name(qemu_img), self.disk.size

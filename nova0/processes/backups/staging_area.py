@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from nova0.controller.data_files import staging
+from nova0.mesh.transport import buffers
 from nova0.processes.backups import disk_files
 from nova0.processes.backups.client import Client, Outdated
 from nova0.processes.backups.disk_server import DiskServer
@@ -63,6 +64,7 @@ class Offer:
             for path in self._disks:
                 self._write_file(path)
             return
+        buffers.keep()
         pool = stack.enter_context(self._repository.thread_pool())
         stack.callback(self._repository.outages.cancelled.set)
         for path, disk in self._disks.items():

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import contextlib
-import errno
 import fcntl
 import os
-import posix
 import struct
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -31,7 +29,7 @@ class FileDisk:
     @contextlib.contextmanager
     def opened(self, flags: int = 0) -> Iterator[tuple[dict[str, Any], int]]:
         refuse_data_file(self.path)
-        is_direct = file_server.call(_supports_direct_io, self.path)
+        is_direct = file_server.supports_direct_io(self.path)
         with ownership.opened(self.path, flags | os.O_DIRECT * is_direct) as descriptor:
             file_server.call(lambda _: self.owner.descriptor(descriptor), self.path)
             cache = {"direct": is_direct}
@@ -52,13 +50,3 @@ def refuse_data_file(path: Path) -> None:
     """Raise VolumeError if a qcow2 header names a data file. A compromised guest's QEMU could have written one."""
     if int.from_bytes(ownership.read_at(path, 72, 8)) & DATA_FILE_FEATURE:
         raise VolumeError(f"{path} refers to an external data file, which nova0 never creates: restore a backup")
-
-
-def _supports_direct_io(path: Path) -> bool:
-    try:
-        posix.close(os.open(path, os.O_RDONLY | os.O_DIRECT))
-    except OSError as error:
-        if error.errno != errno.EINVAL:
-            raise
-        return False
-    return True

@@ -298,7 +298,7 @@ class FileVolumeDriver(ServedDriver):
     def _from_image(self, image: Image, volume: Volume, new: Path, check: Check) -> None:
         with self._qemu_img() as qemu_img:
             source, _ = image.open(qemu_img, volume.size_bytes)
-            qemu_img.copy_to_file([source], "qcow2", new, check)
+            qemu_img.copy_to_file([source], "qcow2", new, check, bypasses_cache=image.is_restored)
 
     def _convert(self, holder: Path, snapshot_id: str, disk_format: str, target: Path, check: Check) -> None:
         """Beside a daemon that writes to the file: nothing of a snapshot moves while no other is made or removed."""
