@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import random
 import shutil
+import socket
 import subprocess
 import sys
 from collections import defaultdict
@@ -27,16 +28,16 @@ SOURCE = Path(cases.__file__).parent / "frames.c"
 ARRIVAL_S = 30.0
 ECHO = Rule(direction="ingress", protocol="icmp", port_min=8, port_max=0)
 SOME_UDP = Rule(direction="ingress", protocol="udp", port_min=1, port_max=9999)  # not cases.CLOSED
-WATCH = (  # interface and number of each marked frame that passes one of the interfaces
+WATCH = (  # interface, number and bytes of each marked frame that passes one of the interfaces
     "import select,socket,sys\nmagic=bytes.fromhex(sys.argv[1]); names={}\n"
     "for name in sys.argv[2:]:\n"
-    " s=socket.socket(socket.AF_PACKET,socket.SOCK_RAW,socket.htons(3)); s.bind((name,0))\n"
+    " s=socket.socket(socket.AF_PACKET,socket.SOCK_RAW,0); s.bind((name,3))\n"
     " s.setsockopt(1,33,1<<23); names[s]=name\n"  # SO_RCVBUFFORCE
     "print('on',flush=True)\n"
     "while 1:\n"
     " for s in select.select(list(names),[],[])[0]:\n"
     "  d=s.recv(65535); at=d.find(magic)\n"
-    "  if at>=0: print(names[s],d[at+len(magic)],flush=True)\n"
+    "  if 0<=at<len(d)-len(magic): print(names[s],d[at+len(magic)],d.hex(),flush=True)\n"
 )
 ASKED = '#!/bin/sh\n[ -n "$ip" ] && echo "$1 $ip"\nexit 0\n'  # what udhcpc calls here: it changes nothing
 
@@ -129,6 +130,7 @@ class Lab:
     def seen(self, frames: list[bytes]) -> dict[int, set[str]]:
         """Number of a mark -> where it was seen, of all frames that the guest sends."""
         found: dict[int, set[str]] = defaultdict(set)
+        self.captured: dict[int, list[str]] = defaultdict(list)
         with contextlib.ExitStack() as stack:
             for namespace, names in self.places:
                 words = ["ip", "netns", "exec", namespace, sys.executable, "-c", WATCH, MAGIC.hex(), *names]
@@ -146,8 +148,16 @@ class Lab:
 
     def _hears(self, said, found: dict[int, set[str]]) -> None:
         for line in said:
-            name, number = line.split()
-            found[int(number)].add(self.points[name])
+            name, number, frame = line.split()
+            if not self._is_own_ssh(bytes.fromhex(frame)):
+                found[int(number)].add(self.points[name])
+                self.captured[int(number)].append(f"{self.points[name]} {frame}")
+
+    def _is_own_ssh(self, frame: bytes) -> bool:
+        """Return whether a frame belongs to the test's SSH session, whose ciphertext can contain a mark by chance."""
+        gate, me = (socket.inet_aton(one) for one in (self.scene.gate_ip, self.scene.my_ip))
+        is_tcp, addresses, port = frame[12:15] + frame[23:24] == b"\x08\0\x45\x06", frame[26:34], b"\0\x16"
+        return is_tcp and (addresses + frame[36:38] == gate + me + port or addresses + frame[34:36] == me + gate + port)
 
     def connects(self) -> None:
         """The neighbour, by TCP, from ports of which errors are told: to its gateway, and to who tells them."""
@@ -200,12 +210,12 @@ def test_no_frame_arrives_where_it_harms_and_the_neighbour_goes_on(lab, group):
         made = case.make(lab.scene, mark(number))
         frames += [made] if isinstance(made, bytes) else made
     found = lab.seen(frames)
-    wrong = {
-        case.name: (found[number], set(case.arrives))
+    wrong = [
+        f"{case.name}: seen at {found[number]}, not {set(case.arrives)}: {lab.captured[number]}"
         for number, case in enumerate(tried)
         if found[number] != set(case.arrives)
-    }
-    assert not wrong, "\n".join(f"{name}: seen at {seen}, not {places}" for name, (seen, places) in wrong.items())
+    ]
+    assert not wrong, "\n".join(wrong)
     assert lab.pid() == pid
     lab.is_well()
 
