@@ -137,10 +137,10 @@ def append(path: Path, body: bytes, mode: int = 0o600) -> None:
 
 
 @contextmanager
-def locked(path: Path) -> Iterator[bool]:
+def locked(path: Path, flags: int = os.O_RDWR | os.O_CREAT) -> Iterator[bool]:
     """Hold a lock while the body runs; False where another process does. Only its owner may open `path`, for whoever
     opens a file may lock it."""
-    descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    descriptor = os.open(path, flags | os.O_CLOEXEC, 0o600)
     try:
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 import shutil
 import tempfile
@@ -10,9 +9,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from nova0.system import free_space
+from nova0.system import atomic_file, free_space
 
 MIN_BYTES, PREFIX = 32 << 20, "nova0-backup-scratch-"
+_DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
 
 
 @contextmanager
@@ -24,30 +24,16 @@ def scratch_directory(state_path: Path) -> Iterator[Path]:
     needed = MIN_BYTES + 3 * sum(free_space.allocated(state_path / one) for one in ("store.sqlite", "store.sqlite-wal"))
     places = (state_path / "run", Path("/var/tmp"), Path("/tmp"), Path("/dev/shm"))  # noqa: S108
     for old in (one for place in places for one in place.glob(f"{PREFIX}*")):
-        with suppress(OSError), _locked(old) as is_abandoned:
+        with suppress(OSError), atomic_file.locked(old, _DIRECTORY) as is_abandoned:
             if is_abandoned and old.lstat().st_uid == os.geteuid() and any(old.iterdir()):
                 shutil.rmtree(old)
     parent = next((one for one in places if _has_space(one, needed)), places[0])
     directory = Path(tempfile.mkdtemp(prefix=PREFIX, dir=parent))
-    with _locked(directory):
+    with atomic_file.locked(directory, _DIRECTORY):
         try:
             yield directory
         finally:
             shutil.rmtree(directory)
-
-
-@contextmanager
-def _locked(directory: Path) -> Iterator[bool]:
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
-    try:
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            is_held = True
-        except BlockingIOError:
-            is_held = False
-        yield is_held
-    finally:
-        os.close(descriptor)
 
 
 def _has_space(directory: Path, needed: int) -> bool:
