@@ -17,6 +17,7 @@ from tests import destinations
 from tests.faults.lab import boot, tracebacks, upload
 from tests.faults.test_cloud_backups import ONLY_THE_NEWEST, add, finished, issues, shown, start, treat_backups_as_old
 from tests.faults.test_cloud_backups import lab as lab
+from tests.faults.test_standby import wait_for_copy, wait_for_loss
 from tests.machine import FakeMachine
 from tests.waiting import wait_until
 
@@ -131,6 +132,38 @@ def test_members_fetch_files_of_their_own_project_only(tmp_path):
         assert not tracebacks([lab])
     finally:
         lab.kill()
+
+
+@pytest.mark.root
+@pytest.mark.full
+def test_a_promoted_standby_keeps_the_marked_shares_the_protected_backups_and_their_files(tmp_path):
+    (share := tmp_path / "srv/data").mkdir(parents=True)
+    (share / "notes").write_text("before")
+    first, second = (
+        FakeMachine(tmp_path / one, NOVA0_SHAREABLE_DIRECTORIES=str(share.parent)) for one in ("lab1", "lab2")
+    )
+    try:
+        first.run("up", "--daemon", "--port", first.port)
+        second.join(first.run("token").stdout)
+        created = first.json("share", "create", "data", share, "--backup", "--host", "lab2")
+        add(first, tmp_path / "nas", "--encrypt", "--test-every", "0")
+        first.run("backup-plan", "run")
+        first.run("backup", "protect", tmp_path / "nas", first.json("backup", "list")["backups"][0]["name"])
+        first.run("standby", "add", "lab2")
+        wait_for_copy(first, second)
+        first.kill()
+        wait_for_loss(second)
+        second.run("standby", "promote", "--yes")
+        (share / "notes").write_text("after")
+        fetch = "backup", "fetch", "--share", "data", "notes", "-"
+        assert second.run(*fetch).stdout == "before"
+        second.run("backup-plan", "run")
+        assert second.run(*fetch).stdout == "after"
+        points = second.cloud().get("nova0", "/restore-points", share_id=created["id"])["restore_points"]
+        assert [one["protected"] for one in points] == [False, True]
+    finally:
+        first.kill()
+        second.kill()
 
 
 def test_the_verbs_default_to_the_plan_and_every_list_has_the_same_restore_points(lab, tmp_path):

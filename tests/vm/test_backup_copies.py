@@ -87,13 +87,17 @@ def test_one_disk_returns_as_a_volume_from_which_a_file_is_fetched(lab):
     assert lab.shell("vm", f"{mount} && cat /mnt/root/file; umount /mnt") == "saved"
 
 
-def test_single_files_are_fetched_from_a_machine_a_container_and_its_volume(lab):
-    def fetch(*words):
-        return lab.nova0("lab1", "backup", "fetch", *words, "-", "--from", str(lab.backups), timeout_s=600).strip()
+def fetch(lab, *words):
+    return lab.nova0("lab1", "backup", "fetch", *words, "-", "--from", str(lab.backups), timeout_s=600).strip()
 
-    assert fetch("box", "/root/file") == "saved"
+
+def test_a_single_file_is_fetched_from_a_container(lab):
+    assert fetch(lab, "box", "/root/file") == "saved"
+
+
+def test_single_files_are_fetched_from_a_machine_and_a_volume(lab):
     destinations.guestfs_variables()
-    assert fetch("box", "/srv/data/file") == fetch("vm", "/root/file") == "saved"
+    assert fetch(lab, "box", "/srv/data/file") == fetch(lab, "vm", "/root/file") == "saved"
 
 
 @pytest.mark.skipif(platform.machine() != "x86_64", reason="the boot sector is for a PC's BIOS")
