@@ -101,6 +101,7 @@ def test_a_recorded_request_is_still_under_the_limit_of_the_writers_time(cloud, 
 
 
 def test_members_see_neither_administration_nor_secrets(cloud, compute):
+    stranger = cloud.stranger  # Its first use creates a project and a user, which are activities too.
     admin, start = cloud.as_user("admin", "demo"), newest(cloud)
     user = admin.post("/identity/v3/users", {"user": {"name": "eve", "password": "s3cret one"}}).json()["user"]
     change = {"user": {"original_password": "s3cret one", "password": "s3cret two"}}
@@ -108,7 +109,7 @@ def test_members_see_neither_administration_nor_secrets(cloud, compute):
     for is_down in (True, False):
         body = {"host": HOST, "binary": "nova-compute", "forced_down": is_down}
         assert admin.put("/v2.1/os-services/force-down", body, version="2.11").ok
-    theirs = make_network(cloud.stranger, "theirs")
+    theirs = make_network(stranger, "theirs")
     assert admin.delete(f"/network/v2.0/networks/{theirs['id']}").ok
     assert since(admin, start, ["action", "subject", "project"]) == [
         ("user.create", "eve", ""),
@@ -119,7 +120,7 @@ def test_members_see_neither_administration_nor_secrets(cloud, compute):
         ("network.delete", "theirs", "elsewhere"),
     ]
     assert since(cloud.demo, start) == [] and "s3cret" not in str(listed(admin))
-    assert since(cloud.stranger, start, ["actor_kind", "actor"]) == [("user", "stranger"), ("administrator", "")]
+    assert since(stranger, start, ["actor_kind", "actor"]) == [("user", "stranger"), ("administrator", "")]
 
 
 def test_the_aws_apis_record_resources_but_not_objects(cloud, compute):
