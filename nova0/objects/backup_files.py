@@ -22,6 +22,7 @@ TIMEOUT_S = 900.0  # This covers the start of libguestfs without KVM, and an out
 Kind = Literal["file", "directory", "symlink", "special"]
 Cause = Literal["missing", "unsupported", "failed"]
 T = TypeVar("T")
+_ESCAPE = re.compile(rb"\\x([89a-f][0-9a-f]|5c)")
 
 
 class FileOrder(Struct, frozen=True, kw_only=True):
@@ -70,15 +71,13 @@ class FileError(Failure):
 
 
 def text_of(name: bytes) -> str:
-    """Return a file's name with each byte that is not UTF-8 as `\\xNN`."""
-    return name.decode(errors="backslashreplace")
+    """Return a file's name with each byte that is not UTF-8 as `\\xNN`, and an ambiguous backslash as `\\x5c`."""
+    return _ESCAPE.sub(rb"\\x5cx\1", name).decode(errors="backslashreplace")
 
 
 def path_of(text: str) -> bytes:
     """Return a path in the form of `text_of` as bytes, normalized and without a slash at either end."""
-    raw = re.sub(
-        rb"\\x([89a-f][0-9a-f])", lambda found: bytes([int(found[1], 16)]), text.encode(errors="surrogateescape")
-    )
+    raw = _ESCAPE.sub(lambda found: bytes([int(found[1], 16)]), text.encode(errors="surrogateescape"))
     parts: list[bytes] = []
     for part in raw.split(b"/"):
         parts = parts[:-1] if part == b".." else parts if part in (b"", b".") else [*parts, part]

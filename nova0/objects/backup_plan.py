@@ -119,6 +119,7 @@ class Point(Struct, frozen=True, kw_only=True):
     devices: list[str]
     kind: Literal["server", "volume", "share"] = "server"
     project_id: str = ""
+    volume_ids: tuple[Uuid, ...] = ()  # These volumes of a server are in the same backup.
 
 
 class ServerTest(Struct, frozen=True, kw_only=True):

@@ -70,6 +70,7 @@ class Repository:
         self.key, self.written_bytes = key, 0
         self.intact: set[str] = set()  # This object has read and verified these blocks.
         self.outages = Outages()
+        self.missing_backup_advice = f"see `nova0 backup list {self.path}`"
         self.marker_file, self.marker, self._format = self._open()
         remote_lock = lock_dir and lock_dir / f"backup-{self.marker.id}.lock"
         self.locks = Locks(self.path / "lock" if isinstance(self.path, Path) else remote_lock, str(self.path))
@@ -89,7 +90,8 @@ class Repository:
         try:
             storage.prepare()
         except OSError as error:
-            raise Failure(str(error)) from None
+            cause = f"{storage} cannot hold backups ({error.strerror}): name a writable directory"
+            raise Failure(cause if isinstance(storage, Directory) and error.errno else str(error)) from None
         if replace or read_marker(storage) is None:
             id = secrets.token_hex(4)
             check = formats.Encrypted(recovery_key.secret(key), id, cluster).key_check if key else ""
@@ -147,7 +149,7 @@ class Repository:
         """Return the named backup and all older ones, newest first. None stands for the newest."""
         names = self.names()
         if not names or (name is not None and name not in names):
-            raise Failure(f"{self.path} has no backup{f' {name}' if name else ''}: see `nova0 backup --list PATH`")
+            raise Failure(f"{self.path} has no backup{f' {name}' if name else ''}: {self.missing_backup_advice}")
         return names[names.index(name) :] if name else names
 
     def protected(self) -> set[str]:
@@ -367,7 +369,9 @@ class Repository:
             if hmac.compare_digest(encrypted.key_check, found.key_check):
                 return file, found, encrypted
             refusal = Failure(f"this recovery key does not open {self.path}: it belongs to another repository")
-        raise refusal or Failure(f"{self.path} is not a directory that `nova0 backup --all PATH` has written")
+        raise refusal or Failure(
+            f"{self.path} is not a directory that `nova0 backup --all PATH` has written: is its disk mounted?"
+        )
 
     def _state(self, files: Mapping[str, int]) -> set[str]:
         """Return the files whose change shows that another machine may have deleted blocks."""

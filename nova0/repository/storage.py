@@ -110,8 +110,9 @@ class HostStorage:
             with self._lock:
                 return self._client.ask(f"backups.{method}", host=self._host, root=self._root, **arguments)
         except (MeshError, Failure) as error:
+            is_unknown = isinstance(error, Unreachable) and "no such agent" in error.message
             raise DestinationError(
-                f"{self}: {error.message}",
+                f"{self}: {error.message}" + ". Mount an NFS share first, and give its path" * is_unknown,
                 is_full=isinstance(error, NoSpace),
                 is_temporary=isinstance(error, _OUTAGES) and self._reaches_controller(),
                 number=_errno(error) if isinstance(error, DriverError) else None,

@@ -61,6 +61,12 @@ def test_a_lost_site_returns_from_one_of_two_rotated_disks_with_its_share_key_an
         assert all(one["last_backup_at"] for one in old.json("backup-plan", "show")["disks"])
         restore = "backup-plan", "restore", "app", points[-1]["id"], "--yes"
         assert "swap them" in old.run(*restore, code=1).stderr
+        listed = old.cloud().get("nova0", "/restore-points", server_id=points[-1]["server_id"])["restore_points"]
+        assert listed[-1]["stored_in"] == f"{mount}, disk {plan['repository_id']}"
+        absent = old.run("restore", "--server", "app", "--as", "copy", "--backup", points[-1]["name"], code=1)
+        assert f"try disk {plan['repository_id']}" in absent.stderr
+        assert "swap them" in old.run("backup", "files", "app", "--backup", points[-1]["name"], code=1).stderr
+        assert "has no disk zzz" in old.run("backup-plan", "set", plan["id"], "--forget-disk", "zzz", code=1).stderr
         assert "never overwrites" in old.run("restore", "--share", "data", code=1).stderr
         assert "nova0 stop app" in old.run("restore", "--share", "data", "--replace", "--yes", code=1).stderr
         swap("first")
@@ -86,6 +92,10 @@ def test_a_lost_site_returns_from_one_of_two_rotated_disks_with_its_share_key_an
         assert len(new.json("backup-plan", "set", plan["id"], "--forget-disk", first)["disks"]) == 1
         assert len(new.json("show", "app")["restore_points"]) == 1
         new.run("backup-plan", "run")
+        swap("first")
+        new.run("backup-plan", "set", plan["id"], "--add-disk")
+        assert len(new.json("show", "app")["restore_points"]) == 4
+        swap("second")
         assert (
             Repository(mount, plan["recovery_key"]).manifest(new.json("backup", "list")["backups"][-1]["name"]).ssh_keys
         )
@@ -164,6 +174,35 @@ def test_a_promoted_standby_keeps_the_marked_shares_the_protected_backups_and_th
     finally:
         first.kill()
         second.kill()
+
+
+@pytest.mark.root
+@pytest.mark.full
+def test_a_destination_inside_a_share_is_reported_in_either_order(tmp_path):
+    (share := tmp_path / "srv/nas").mkdir(parents=True)
+    lab = FakeMachine(tmp_path / "lab1", NOVA0_SHAREABLE_DIRECTORIES=str(share.parent))
+    try:
+        lab.run("up", "--daemon", "--port", lab.port)
+        sealed = add(lab, share / "sealed", "--encrypt", "--test-every", "0")
+        assert "overlaps" not in lab.run("share", "create", "fixed", share, "--read-only").stderr
+        assert "can delete the backups" in lab.run("share", "create", "nas", share, "--backup").stderr
+        assert "sealed/repository.json" in lab.run("backup-plan", "run").stdout and issues(lab.cloud()) == []
+        lab.run("backup-plan", "rm", sealed["id"])
+        assert "can read every key" in add(lab, share / "plain", "--test-every", "0")["warnings"][0]
+        assert ["can read the unencrypted backups" in one for one in issues(lab.cloud())] == [True, True]
+    finally:
+        lab.kill()
+
+
+@pytest.mark.full
+def test_a_restore_point_counts_the_volumes_that_were_saved_with_it(lab, tmp_path):
+    lab.run("volume", "create", "data", "1")
+    lab.run("launch", "tiny", "app", "--volume", "data", "--no-wait")
+    wait_until(lambda: lab.json("show", "app")["status"] == "ACTIVE")
+    add(lab, tmp_path / "nas", "--test-every", "0")
+    lab.run("backup-plan", "run")
+    [point] = lab.json("backup-plan", "restore", "app", "--list")
+    assert [one["volume_id"] for one in point["volumes"]] == [one["id"] for one in lab.json("volume", "list")]
 
 
 def test_the_verbs_default_to_the_plan_and_every_list_has_the_same_restore_points(lab, tmp_path):

@@ -78,6 +78,7 @@ def test_a_share_is_marked_and_a_file_is_downloaded_from_its_backup(cloud, visit
         shutil.rmtree(share)
     tab.click("Restore points", tab.row("album"))
     tab.click("Files", tab.row("album"))
+    expect(tab.page.locator("p.about")).to_contain_text("album, ")
     tab.page.get_by_role("link", name="photos").click()
     with tab.page.expect_download() as saved:
         tab.click("Download", tab.row("<b>one.jpg"))

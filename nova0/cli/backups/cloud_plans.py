@@ -17,6 +17,7 @@ from nova0.cli.failure import Failure
 from nova0.cli.machine import settings
 from nova0.cli.output import Result, counted, say
 from nova0.objects.backup_plan import Access, Settings, is_bucket
+from nova0.processes.backups import restore_points
 from nova0.processes.backups.client import Client
 from nova0.repository.destination import prove, warnings
 from nova0.repository.repository import Repository
@@ -59,6 +60,8 @@ def change(args: argparse.Namespace, plan: Plan) -> int:
         if args.prune_existing:
             wanted = replace(wanted, existing_backups=())
         client.ask("backups.change", id=plan["id"], settings=wanted, **destination)
+        if args.add_disk:
+            restore_points.refresh(client, Opener(args, plan["destination"]).open())
     _report(args, plan["id"], key)
     return 0
 

@@ -98,7 +98,11 @@ class Opener:
             raise Failure(f"{self.destination} has no repository: check the destination")
         if marker is None or (only_to_list and marker.format != ENCRYPTED and not self._args.key_file):
             return Repository(self._storage, "", self._lock_dir)
-        return Repository(self._storage, self._key(marker), self._lock_dir)
+        repository = Repository(self._storage, self._key(marker), self._lock_dir)
+        disks = plan.repository_ids() if (plan := self.plan_access(marker.id)) else ()
+        if absent := [one for one in disks if one != marker.id]:
+            repository.missing_backup_advice = f"disk {marker.id} is mounted, so try disk {' or '.join(absent)}"
+        return repository
 
     def create(self, cluster: str, encrypt: bool | None, plan_key: str = "") -> Repository:
         """Open the repository, or create it and prove that it works. By default, only one in S3 is encrypted.

@@ -13,6 +13,7 @@ from urllib.parse import urlencode, urlsplit
 import msgspec
 
 from nova0.cli import nouns
+from nova0.cli.cloud import workflows
 from nova0.cli.cloud.cloud import Cloud, reason
 from nova0.cli.failure import Failure
 from nova0.cli.servers import servers
@@ -47,11 +48,15 @@ def opened(args: argparse.Namespace) -> Iterator[Source]:
 
 class _Api:
     def __init__(self, args: argparse.Namespace, kind: str) -> None:
-        self._cloud = cloud = Cloud.of(args)
-        if kind == "share":
-            found = nouns.chosen(cloud.get("nova0", "/shares")["shares"], args.name, "share")
-        else:
-            found = servers.find(cloud, args.name) if kind == "server" else nouns.VOLUME.find(cloud, args.name)
+        cloud = Cloud.of(args)
+        try:
+            if kind == "share":
+                found = nouns.chosen(cloud.get("nova0", "/shares")["shares"], args.name, "share")
+            else:
+                found = servers.find(cloud, args.name) if kind == "server" else nouns.VOLUME.find(cloud, args.name)
+        except Failure as error:
+            raise Failure(f"{error}. Root can read any backup with --from DESTINATION", error.code) from None
+        self._cloud = workflows.connect(args)  # An administrator sees why a backup cannot be read.
         points = cloud.get("nova0", "/restore-points", **{f"{kind}_id": found["id"]})["restore_points"]
         if not (matches := [one for one in points if args.backup in (None, one["backup"], one["id"])]):
             others = f": its backups are {', '.join(one['backup'] for one in points)}" if points else ""

@@ -35,9 +35,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> Result:
+    from nova0.cli.backups import plans
     from nova0.cli.cloud import workflows
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
+    from nova0.deprecation import warn_user
     from nova0.objects.share import NESTING
 
     if args.source is None and args.name != NESTING:
@@ -55,6 +57,9 @@ def run(args: argparse.Namespace) -> Result:
             raise Failure(f"choose the host with --host: {', '.join(hosts) or 'there is none yet'}", code=2)
         body["host"] = args.host or hosts[0]
     share = cloud.post("nova0", "/shares", {"share": body | {"project_id": project["id"]}})["share"]
+    for line in (line for plan in plans.of_cloud(args)[1] for line in plan["warnings"]):
+        if line.startswith(f"share {args.name} overlaps"):
+            warn_user(line)
 
     def print_text() -> None:
         if share["kind"] == NESTING:

@@ -1,10 +1,10 @@
-"""Reports the plans that have failed, are overdue or are paused, and the time of each plan's last success."""
+"""Reports the plans that have failed or are overdue, paused or exposed, and the time of each plan's last success."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
-from nova0.controller.backups import jobs, plans
+from nova0.controller.backups import exposure, jobs, plans
 from nova0.controller.backups.tables import JobRow, PlanRow
 from nova0.controller.compute import backup_health
 from nova0.controller.db.base_table import now
@@ -35,6 +35,11 @@ def families(services: Services) -> list[Family]:
 def _issues(plan: PlanRow) -> Iterator[Issue]:
     name = plan.id[:8]
     place, show, run = f"backup plan {name}", f"`nova0 backup-plan show {name}`", f"nova0 backup-plan run {name}"
+    for share in () if plan.is_encrypted else exposure.overlapping_shares(plan):
+        what = f"servers with share {share.name} can read the unencrypted backups, which have every key of the cloud"
+        remedy = f"move the backups out of the share, and run `nova0 backup-plan set {name} --to DESTINATION`"
+        title = f"The backups in {plan.destination} are exposed by share {share.name}"
+        yield Issue(place, what, remedy, key=f"exposed {share.id}", title=title)
     if plan.is_paused:
         what, title = (
             "the plan is paused, because the database was restored",

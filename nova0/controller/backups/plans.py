@@ -88,8 +88,10 @@ def change(
 def forget_disk(id: str, repository_id: str) -> None:
     """Stop using one of a plan's rotated disks. Its backups stay on it."""
     disks = [(plan := _known(id)).repository_id, *plan.other_repositories]
-    if repository_id not in disks or len(disks) == 1:
-        raise RecoveryRefused(f"the plan needs one disk, and its disks are {', '.join(disks)}")
+    if repository_id not in disks:
+        raise RecoveryRefused(f"the plan has no disk {repository_id}: its disks are {', '.join(disks)}")
+    if len(disks) == 1:
+        raise RecoveryRefused(f"disk {repository_id} is the plan's only disk: add another one first")
     disks.remove(repository_id)
     PlanRow.change({"id": id}, repository_id=disks[0], other_repositories=disks[1:])
     PointRow.delete().where(PointRow.plan_id == id, PointRow.repository_id == repository_id).execute()

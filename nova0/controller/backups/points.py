@@ -16,7 +16,7 @@ def record(plan_id: str, update: Update) -> None:
         PointRow.delete().where(here, PointRow.backup.not_in(update.backups)).execute()
     for one in (*update.points, *update.other_points):
         key = place | {"backup": one.backup, "server_id": one.server_id}
-        if not PointRow.change(key, project_id=one.project_id):
+        if not PointRow.change(key, project_id=one.project_id, volume_ids=list(one.volume_ids)):
             PointRow.create(**{name: getattr(one, name) for name in one.__struct_fields__} | place)
     if update.protected is not None:
         is_listed = PointRow.backup.in_(update.protected)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from nova0.controller.backups import file_sessions, jobs, plans
+from nova0.controller.backups import exposure, file_sessions, jobs, plans
 from nova0.controller.backups.points import saved_servers
 from nova0.controller.backups.tables import JobRow, PlanRow, PointRow
 from nova0.controller.caller import Caller, service_call, transactional
@@ -80,7 +80,8 @@ def warnings(plan: PlanRow) -> list[str]:
     """Say what could keep the plan's backups from protecting the cloud."""
     backup = jobs.last_complete(plan)
     is_checked = backup and backup.report.repository_id
-    return _proximity(plan) + (backup.report.warnings if backup and is_checked else plan.destination_warnings)
+    found = backup.report.warnings if backup and is_checked else plan.destination_warnings
+    return [*exposure.warnings(plan), *_proximity(plan), *found]
 
 
 def monthly_download(plan: PlanRow) -> dict[str, Any] | None:

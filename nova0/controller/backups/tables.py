@@ -23,9 +23,7 @@ class PlanRow(Table):
     counted_from = FloatField(default=now)  # The next backup is due at the first scheduled time after this one.
     succeeded_at = FloatField(default=0.0)
     created_at = FloatField(default=now)
-    other_repositories = JsonField(
-        default=list
-    )  # These are the IDs of further disks that take turns at the destination.
+    other_repositories = JsonField(default=list)  # These further disks take turns at the destination.
     destination_warnings = JsonField(default=list)  # They apply until the first backup has checked the destination.
 
     publishes = _PUBLISHES
@@ -70,6 +68,7 @@ class PointRow(Table):
     project_id = CharField(null=True)  # The owner at the time of the backup. The next job fills it in for older rows.
     repository_id = CharField(default="")
     is_protected = BooleanField(default=False)
+    volume_ids = JsonField(default=list)
 
     publishes = _PUBLISHES
 

@@ -23,7 +23,13 @@ def updates(repository: Repository, known: Collection[str]) -> Iterator[Update]:
             manifest = repository.manifest(name)
             point = partial(Point, backup=name, made_at=manifest.made_at)
             servers = [
-                point(server_id=id, name=one.name, devices=manifest.devices(id), project_id=one.project_id)
+                point(
+                    server_id=id,
+                    name=one.name,
+                    devices=manifest.devices(id),
+                    project_id=one.project_id,
+                    volume_ids=tuple(manifest.volumes_of(id).values()),
+                )
                 for id, one in ((id, server.saved.instance) for id, server in manifest.servers.items())
             ]
             others = [

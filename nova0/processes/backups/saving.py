@@ -49,9 +49,9 @@ def save(client: Client, repository: Repository, state_path: Path, progress: Pro
                 with suppress(OSError, Failure):  # Others may need the space that this attempt has taken.
                     maintenance.delete_unused_blocks(repository)
             raise
-    warnings = []
+    warnings = backup.warnings
     with suppress(Failure, MeshError):  # The backup is complete.
-        warnings = restore_space.warnings(client, backup.manifest)
+        warnings += restore_space.warnings(client, backup.manifest)
     sizes = {"read_bytes": backup.read_bytes, "written_bytes": repository.written_bytes}
     return summary | {"notes": notes, "warnings": warnings} | sizes
 
@@ -74,6 +74,7 @@ class Backup:
         self._previous_files: dict[str, Blob] = {}
         self.read_bytes = 0
         self.notes: list[str] = []
+        self.warnings: list[str] = []
         for name in repository.names():
             with suppress(Damaged):
                 older = repository.manifest(name)
@@ -112,6 +113,7 @@ class Backup:
                 failure = str(error)
             self.manifest.failed |= {id: f"{what}: {failure}"} if failure else {}
             self.notes += [f"{what}: {note}" for note in saver.notes()]
+            self.warnings += [f"{what}: {line}" for line in saver.warnings()]
             self.read_bytes += saver.read_bytes
         for path in (one for one in caches.glob("*") if one.name not in marked):
             path.unlink()

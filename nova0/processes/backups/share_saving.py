@@ -10,11 +10,12 @@ from pathlib import Path
 
 import msgspec
 
-from nova0.objects.backup import Extent
+from nova0.objects.backup import MANIFESTS, MARKER, Extent
 from nova0.objects.share_files import MAX_BATCH_FILES, Entry, Page, Part, SharedDirectory, shown
 from nova0.processes.backups.client import Client
 from nova0.repository import share_index
 from nova0.repository.manifest import ShareBackup
+from nova0.repository.marker import MAX_MARKER_BYTES, Marker
 from nova0.repository.repository import BLOCK_BYTES, Damaged, Repository
 from nova0.repository.share_index import MAX_ENTRIES, ShareIndex
 from nova0.system import atomic_file
@@ -22,6 +23,7 @@ from nova0.system.failure import Failure
 from nova0.system.progress import counted
 
 MAX_RESTARTS = 3  # A large file that keeps being replaced is read this many times.
+MAX_MARKERS = 100  # At most this many files are read to find out whether they belong to a repository.
 
 
 class ShareSaver:
@@ -35,11 +37,13 @@ class ShareSaver:
         self._unread: deque[int] = deque()  # These are positions in `_entries`.
         self._end = self.read_bytes = 0
         self._mount_point = ""
+        self._repositories: list[bytes] = []  # These are the paths of markers.
         self._special, self._changed, self._unreadable = list[bytes](), list[bytes](), list[Entry]()
 
     def save(self, previous: ShareBackup | None) -> ShareBackup:
         """Raise Failure, MeshError or OSError."""
         self._list()
+        self._leave_out_repositories()
         if previous and len(self._entries) == 1 and previous.data.size and previous.mount_point != self._mount_point:
             raise Failure(f"it is empty, and {previous.mount_point} is no longer mounted: mount that file system")
         before = self._previous_index(previous)
@@ -64,6 +68,13 @@ class ShareSaver:
         )
         return [f"{shown(paths[0])} {what}{_others(paths)}" for paths, what in kinds if paths]
 
+    def warnings(self) -> list[str]:
+        """Describe the repositories of this cloud that the share contains."""
+        return [
+            f"{shown(path)} and the backups beside it are left out. The share's servers can reach them: move them"
+            for path in self._repositories
+        ]
+
     def failure(self) -> str:
         """Describe the files that could not be read, or return ""."""
         if not (entries := self._unreadable):
@@ -84,6 +95,17 @@ class ShareSaver:
                 raise Failure(f"it has more than {MAX_ENTRIES} files, which is the limit for a share")
         if not self._entries or self._entries[0].path or self._entries[0].kind != "directory":
             raise Failure(f"{self._wanted.share.host} has sent an invalid list of files")
+
+    def _leave_out_repositories(self) -> None:
+        """Omit the backups of this cloud, because each run would otherwise save all earlier ones again."""
+        markers = (one for one in self._entries if one.path.rpartition(b"/")[2] == MARKER.encode())
+        for path in [one.path for one in markers if one.kind == "file" and one.size <= MAX_MARKER_BYTES][:MAX_MARKERS]:
+            with suppress(ValueError, RecursionError, msgspec.DecodeError):
+                marker = msgspec.json.decode(self._ask([path], 0)[0].data, type=Marker)
+                self._repositories += [path] * (marker.cluster == self._repository.marker.cluster)
+        tops = (path.removesuffix(MARKER.encode()) for path in self._repositories)
+        omitted = tuple(top + f"{name}/".encode() for top in tops for name in (MARKER, MANIFESTS, "blocks"))
+        self._entries = [one for one in self._entries if not (one.path + b"/").startswith(omitted)]
 
     def _previous_index(self, previous: ShareBackup | None) -> ShareIndex:
         if previous is None:

@@ -23,6 +23,7 @@ from nova0.processes.backups import plan_access, restore_points, restoring, savi
 from nova0.processes.backups.plan_test import PlanTest
 from nova0.repository import destination, maintenance
 from nova0.repository.locks import InUse
+from nova0.system import atomic_file
 from nova0.system.failure import Failure
 from nova0.system.progress import counted
 
@@ -145,7 +146,8 @@ def main() -> NoReturn:
         config.load(order.config_files, {"state_path": order.state_dir})
         Job(order, output, report).run()
     except (Failure, MeshError, OSError) as error:
-        report.abort(order.kind, str(error))
+        is_full = order.kind == "backup" and isinstance(error, OSError) and atomic_file.is_full(error)
+        report.abort(order.kind, f"{error}{': free space on that disk, or keep fewer backups' * is_full}")
     except Exception as error:  # noqa: BLE001 - The job must report its failure.
         traceback.print_exc()
         report.abort(order.kind, f"{type(error).__name__}: this is a bug in nova0, see the controller's log")

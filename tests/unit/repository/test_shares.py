@@ -16,7 +16,7 @@ from nova0.agents.share_files import ShareFilesAgent
 from nova0.host.operations import share_files
 from nova0.host.shares import restoring, saving
 from nova0.mesh.codec import codecs_of
-from nova0.objects.backup_files import FileError, FileRequest
+from nova0.objects.backup_files import FileError, FileRequest, path_of, text_of
 from nova0.objects.errors import DriverError
 from nova0.objects.share import Share
 from nova0.objects.share_files import Entry, Part, SharedDirectory, User
@@ -256,3 +256,21 @@ def test_each_result_names_the_writable_shares_that_it_omits_by_server():
         [directory("a", False, app, tv), directory("b", True, app), directory("c", False, app)]
     )
     assert "server app writes to share a, c" in line
+
+
+@pytest.mark.parametrize("top", [".", "nas/nova0"])
+def test_a_repository_of_this_cloud_inside_a_share_is_left_out(lab, top):
+    (lab.path / "nas").mkdir() if top != "." else None
+    for place, cluster in ((top, "cluster"), ("foreign", "another")):
+        Repository.create(lab.path / place, cluster).write_blob(b"data")
+    (lab.path / "blocks.txt").write_text("kept")
+    (lab.path / "foreign/blocks/repository.json").write_bytes(b"\xff")
+    lab.save()
+    restored, [warning] = lab.restore(), lab.saver.warnings()
+    assert "left out" in warning and not {"blocks", "repository.json"} & set(os.listdir(restored / top))
+    assert (restored / "blocks.txt").exists() and len(os.listdir(restored / "foreign/blocks")) == 2
+
+
+@pytest.mark.parametrize("name", [b"caf\xe9", rb"caf\xe9", rb"a\x5cxe9", rb"a\x2db", b"\\\xe9"])
+def test_every_listed_name_leads_back_to_its_file(name):
+    assert path_of(text_of(name)) == name

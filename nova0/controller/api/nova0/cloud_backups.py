@@ -96,8 +96,7 @@ def all_points(request: Request, server_id: str) -> dict[str, Any]:
     own = [backup_view(one) | {"source": "project"} for one in backup_plans.backups_of(request, server_id)]
     whole = request.store.read(lambda: _points(request, service.points(request, server_id)))
     for one in whole:
-        stored_in = one["destination"] or "a backup of the whole cloud"
-        one |= {"name": one["backup"], "status": "available", "image_id": None, "volumes": [], "stored_in": stored_in}
+        one |= {"name": one["backup"], "status": "available", "image_id": None}
     found = own + [one | {"source": "cloud"} for one in whole]
     return {"restore_points": sorted(found, key=lambda one: one["created_at"], reverse=True)}
 
@@ -157,7 +156,7 @@ def _file_request(request: Request, action: Literal["list", "fetch"]) -> FileReq
 
 
 def _points(request: Request, found: list[PointRow]) -> list[dict[str, Any]]:
-    places = {one.id: one.destination for one in plans.listed() if request.context.is_admin}
+    places = {one.id: one for one in plans.listed() if request.context.is_admin}
     return [_point(one, places.get(one.plan_id)) for one in found]
 
 
@@ -202,9 +201,10 @@ def _job(job: JobRow) -> dict[str, Any]:
     }
 
 
-def _point(point: PointRow, destination: str | None) -> dict[str, Any]:
-    """A member gets no `destination`, and no detail of the test, which can name hosts and paths."""
-    detail = point.test_detail if destination else None
+def _point(point: PointRow, plan: PlanRow | None) -> dict[str, Any]:
+    """A member's point has no `plan`, because the destination and the test's detail can name hosts and paths."""
+    destination, detail = (plan.destination, point.test_detail) if plan else (None, None)
+    disk = f", disk {point.repository_id}" if plan and plan.other_repositories else ""
     return {
         "id": point.id,
         "kind": point.kind,
@@ -214,6 +214,8 @@ def _point(point: PointRow, destination: str | None) -> dict[str, Any]:
         "protected": point.is_protected,
         "backup": point.backup,
         "destination": destination,
+        "stored_in": f"{destination}{disk}" if plan else "a backup of the whole cloud",
+        "volumes": [{"volume_id": id, "snapshot_id": None, "backup_id": None} for id in point.volume_ids],
         "created_at": seconds_z(point.made_at),
         "devices": point.devices,
         "test": {"result": point.test_result, "detail": detail, "time": seconds_z(point.tested_at)},

@@ -30,6 +30,7 @@ async function save(point, path, name) {
 
 function Files({ kind, id, point, path }) {
   const state = useData([], () => nova0.get(`/restore-points/${encodeURIComponent(point)}/files`, { path }), [point, path]);
+  const saved = useData([], () => nova0.list("/restore-points", "restore_points", { [`${kind}_id`]: id }), [kind, id]).data?.find((one) => one.id === point);
   const below = (one) => (state.data?.kind === "directory" ? `${path.replace(/\/$/, "")}/${one.name}` : path);
   const label = (one) => (one.kind === "symlink" ? `${one.name} → ${one.target}` : one.name);
   const columns = [
@@ -39,7 +40,7 @@ function Files({ kind, id, point, path }) {
     buttonsColumn((one) => (["file", "directory"].includes(one.kind) ? [[t("Download"), attempt(() => save(point, below(one), one.name))]] : [])),
   ];
   const parent = path === "/" ? filesLink(kind, id) : filesLink(kind, id, point, path.replace(/\/[^/]*\/?$/, "") || "/");
-  return html`<${Screen} title=${t("Files in the backup: {path}", { path })} actions=${html`<a class="button" href=${parent}>${t("Parent")}</a>`} same=${SAME}>
+  return html`<${Screen} title=${t("Files in the backup: {path}", { path })} about=${saved && `${saved[`${kind}_name`]}, ${time(saved.created_at)}`} actions=${html`<a class="button" href=${parent}>${t("Parent")}</a>`} same=${SAME}>
     ${!state.data && !state.error && html`<p class="note">${t("Opening a disk of a backup can take a minute.")}</p>`}
     ${loaded(state, ({ files, notes }) => html`${notes.map((one) => html`<p class="note">${one}</p>`)}
       <${Table} label=${t("Files")} columns=${columns} rows=${files.map((one) => ({ ...one, id: one.name }))} empty=${{ title: t("This directory is empty.") }} />`)}

@@ -24,7 +24,7 @@ function restoreOwn(server, backup) {
 
 function placeOf(one) {
   if (one.source === "project") return one.stored_in;
-  return html`${one.destination ?? t("A backup of the whole cloud")} ${one.protected && html`<${Badge} tone="good">${t("Protected")}<//>`}`;
+  return html`${one.destination ? one.stored_in : t("A backup of the whole cloud")} ${one.protected && html`<${Badge} tone="good">${t("Protected")}<//>`}`;
 }
 
 function testOf({ test }) {
