@@ -105,7 +105,8 @@ def complaints(cloud: ReleasedCloud) -> set[str]:
     for machine in ("lab1", "lab2"):
         found |= {line for line in cloud.logs(machine).splitlines() if " ERROR " in line}
         findings = json.loads(cloud.run(machine, "doctor", "--json").stdout)
-        findings = [one for one in findings if one["subject"] != "clock"]  # This check is about the test machine.
+        # These checks are about the test machine, and their wording differs between the releases.
+        findings = [one for one in findings if one["subject"] not in ("clock", "multicast")]
         found |= {f"{one['subject']}: {one['found']}" for one in findings if one["level"] != "ok"}
     return found
 
