@@ -10,6 +10,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
+import gevent
 import msgspec
 
 from nova0.host.disk.copies import QemuImg
@@ -21,7 +22,9 @@ from nova0.system import memfd
 
 PYTHON = "/usr/bin/python3"  # the one that Ceph's bindings are installed for
 CLIENT = Path(__file__).with_name("client.py")
+COMMAND = ("setpriv", "--pdeathsig=KILL", PYTHON, "-I", str(CLIENT))
 WITHIN_S = 45.0
+POLL_TIMEOUT_S = 10.0  # After this time, a new process repeats the poll with the usual timeouts.
 _ERRORS = {kind.__name__: kind for kind in (NoSpace, Stale, VolumeError, VolumeNotFound)}
 
 
@@ -56,9 +59,8 @@ class CephPool:
     ) -> Any:
         """Call a method of client.Volume or client.Ceph. Raise VolumeError, VolumeNotFound, NoSpace or Stale."""
         request = {"action": action, "volume": volume_id, "generation": generation, "arguments": arguments}
-        command = ["setpriv", "--pdeathsig=KILL", PYTHON, "-I", str(CLIENT)]
         pipe = subprocess.PIPE
-        with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, cwd="/") as process:
+        with subprocess.Popen(COMMAND, stdin=pipe, stdout=pipe, stderr=pipe, cwd="/") as process:
             try:
                 body = json.dumps(request | {"ceph": asdict(self)}).encode()
                 output, errors = process.communicate(body, timeout=within_s)
@@ -74,6 +76,35 @@ class CephPool:
         if "error" in answer:
             raise _ERRORS[answer["error"]](answer["message"], **answer["data"])
         return answer["value"]
+
+
+class Poller:
+    """Keeps one client.py connected to a pool, because starting a process for each poll takes 1 % of a CPU."""
+
+    def __init__(self, pool: CephPool) -> None:
+        self._pool = pool
+        self._process: subprocess.Popen[bytes] | None = None
+
+    def poll(self, seen: list[str]) -> dict[str, Any] | None:
+        """Return the result of client.Ceph.poll. After any failure or a timeout, kill the process and return None."""
+        request = {"action": "poll", "volume": None, "arguments": {"seen": seen}, "ceph": asdict(self._pool)}
+        with contextlib.suppress(OSError, ValueError, KeyError), gevent.Timeout(POLL_TIMEOUT_S, False):
+            if self._process is None:
+                pipe = subprocess.PIPE
+                self._process = subprocess.Popen(COMMAND, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL, cwd="/")
+            assert self._process.stdin and self._process.stdout
+            self._process.stdin.write(f"{json.dumps(request)}\n".encode())
+            self._process.stdin.flush()
+            return dict(json.loads(self._process.stdout.readline())["value"])
+        self.close()
+        return None
+
+    def close(self) -> None:
+        """Kill the process. The next poll starts another one."""
+        process, self._process = self._process, None
+        if process:
+            with contextlib.suppress(OSError), process:
+                process.kill()
 
 
 class Converter(QemuImg):

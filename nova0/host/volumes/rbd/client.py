@@ -1,4 +1,4 @@
-"""The program that talks to Ceph: one request as JSON on its input, one answer on its output.
+"""The program that talks to Ceph: it reads one JSON request per line, and writes one answer per line.
 
 The system's Python runs it, which has Ceph's bindings, so it imports nothing of nova0. A process of its own can be
 killed whatever Ceph does, and has an address of its own that a successor can blocklist.
@@ -18,10 +18,12 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import functools
 import hashlib
 import json
 import secrets
 import sys
+import time
 from collections.abc import Iterator
 from typing import Any
 
@@ -32,6 +34,8 @@ CONNECT_S, ANSWER_S = 5, 20
 BLOCKLIST_S = 30 * 86400.0  # a connection outlives its ticket, for as long as its process keeps trying
 MOMENT = "copy-"  # begins the name of a snapshot that is there for as long as a copy takes
 MAX_MAPPED_GROUPS = 256  # Each placement group costs a request, and this many have met every OSD of a small cluster.
+MAX_CHECKED_VOLUMES = 64  # With more volumes, listing the sessions is cheaper than reading every record.
+STATUS_MAX_AGE_S = 300.0  # Quotas and other settings can change without a change in Ceph's health.
 MONITOR_CAPS = "allow service mon r, allow service osd r"
 
 
@@ -54,6 +58,9 @@ class Ceph:
             raise Refused("VolumeError", f"Ceph has no pool {pool}: `ceph osd pool create`, then `rbd pool init`")
         self.objects = self.cluster.open_ioctx(pool)
         self.objects.set_osdmap_full_try()  # a volume of a full pool must be detached and deleted
+        self._status: dict[str, Any] = {}
+        self._summary: Any = None
+        self._monitor, self._status_expires_at = "", 0.0
 
     def ask(self, prefix: str, monitor: str | None = None, **arguments: Any) -> Any:
         command = json.dumps({"prefix": prefix, "format": "json", **arguments})
@@ -106,9 +113,9 @@ class Ceph:
 
     def capacity(self) -> tuple[int, int]:
         """Bytes in all and free: as a manager has counted, else of all OSDs that are up."""
-        osds = self.ask("osd dump")
+        osds = self._cached("osd dump")
         pool = next(one for one in osds["pools"] if one["pool_name"] == self.pool)
-        counted = next((one["stats"] for one in self.ask("df")["pools"] if one["name"] == self.pool), None)
+        counted = next((one["stats"] for one in self._cached("df")["pools"] if one["name"] == self.pool), None)
         if counted and counted["max_avail"] + counted["stored"]:
             used, free = counted["stored"], counted["max_avail"]
         else:
@@ -125,14 +132,14 @@ class Ceph:
 
         Only the monitors are asked, because the OSDs of such a pool may not answer. A manager is not required.
         """
-        osds, checks = self.ask("osd dump"), self.ask("health", detail="detail")["checks"]
+        osds, checks = self._cached("osd dump"), self._cached("health", detail="detail")["checks"]
         pool = next(one for one in osds["pools"] if one["pool_name"] == self.pool)
         flags = {*pool["flags_names"].split(","), *osds["flags"].split(",")}
         copies = pool["size"]
         if not all(one["up"] for one in osds["osds"]) or len(osds["osds"]) < copies:
             up = {one["osd"] for one in osds["osds"] if one["up"]}
             groups = (f"{pool['pool']}.{number:x}" for number in range(min(pool["pg_num"], MAX_MAPPED_GROUPS)))
-            copies = min(len(up.intersection(self.ask("pg map", pgid=one)["acting"])) for one in groups)
+            copies = min(len(up.intersection(self._cached("pg map", pgid=one)["acting"])) for one in groups)
 
         def names_pool(check: str) -> bool:
             details = checks.get(check, {}).get("detail", [])
@@ -151,7 +158,8 @@ class Ceph:
 
     def look(self, seen: list[str]) -> dict[str, Any]:
         """The pool's facts. Notes the clients of all its exports: one that is cut off later is in no list of Ceph's."""
-        now = [f"{user} {address}" for address, user in self.sessions().items() if user.startswith("nova0_")]
+        sessions = self.sessions() if seen or self._may_have_exports() else {}
+        now = [f"{user} {address}" for address, user in sessions.items() if user.startswith("nova0_")]
         for client in set(now) - set(seen):
             record = Record(self, client.split("_")[1])
             if client.split()[0] in record.all("export"):
@@ -162,6 +170,39 @@ class Ceph:
         total, free = self.capacity()
         shared = f"{self.cluster.get_fsid()}:{self.objects.get_pool_id()}:{min(marks.values)}"
         return {"total": total, "free": free, "shared": shared, "seen": now, "states": self.states()}
+
+    def poll(self, seen: list[str]) -> dict[str, Any]:
+        """Repeat `look` in a long-lived process, and reuse the monitors' answers while nothing has changed.
+
+        The monitors write every command to their replicated audit log, but not a ping or a request for statistics.
+        """
+        self._monitor = self._monitor or self.ask("quorum_status")["quorum_leader_name"]
+        reply, used_gb = (
+            json.loads(self.cluster.ping_monitor(self._monitor)),
+            self.cluster.get_cluster_stats()["kb_used"] >> 20,
+        )
+        summary = reply["health"], reply["mon_status"]["election_epoch"], used_gb
+        if summary != self._summary or time.monotonic() > self._status_expires_at:
+            self._status, self._summary, self._status_expires_at = {}, summary, time.monotonic() + STATUS_MAX_AGE_S
+        facts = self.look(seen)
+        if facts["states"]:  # A recovery can end without a change in the summary.
+            self._summary = None
+        return facts
+
+    def _cached(self, prefix: str, **arguments: Any) -> Any:
+        """Return the monitors' answer to a query, which is sent only once until `poll` notices a change."""
+        if (key := f"{prefix} {arguments}") not in self._status:
+            self._status[key] = self.ask(prefix, **arguments)
+        return self._status[key]
+
+    def _may_have_exports(self) -> bool:
+        """Return False only if no volume has an export. Every release records exports before it creates keys."""
+        try:
+            names = [name for name in rbd.RBD().list(self.objects) if name.startswith("volume-")]
+            ids = {name.removeprefix("volume-").partition(".")[0] for name in names}
+            return len(ids) > MAX_CHECKED_VOLUMES or any(Record(self, id).all("export") for id in ids)
+        except (rados.Error, rbd.Error):
+            return True
 
 
 class Record:
@@ -406,8 +447,11 @@ def _answer(command: str, code: int, output: bytes, words: str) -> Any:
     return json.loads(output) if output.strip() else None
 
 
+_connected = functools.cache(Ceph)
+
+
 def serve(request: dict[str, Any]) -> Any:
-    ceph, arguments = Ceph(**request["ceph"]), request["arguments"]
+    ceph, arguments = _connected(**request["ceph"]), request["arguments"]
     if request["volume"] is None:
         return getattr(ceph, request["action"])(**arguments)
     volume = Volume(ceph, request["volume"])
@@ -415,9 +459,10 @@ def serve(request: dict[str, Any]) -> Any:
         return getattr(volume, request["action"])(**arguments)
 
 
-def main() -> None:
+def respond(line: str) -> None:
+    """Serve one request, and print its result or its error."""
     try:
-        answer = {"value": serve(json.load(sys.stdin))}
+        answer = {"value": serve(json.loads(line))}
     except Refused as error:
         answer = error.answer
     except (rados.Error, rbd.Error) as error:
@@ -428,4 +473,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    for request_line in sys.stdin:
+        respond(request_line)

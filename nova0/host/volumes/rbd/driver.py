@@ -23,7 +23,7 @@ from nova0.host.guests.locks import Locks
 from nova0.host.volumes import storage_daemon
 from nova0.host.volumes.driver import GIB, Check, Image, Machine, VolumeDriver
 from nova0.host.volumes.rbd import key_types
-from nova0.host.volumes.rbd.access import PYTHON, CephPool, Converter
+from nova0.host.volumes.rbd.access import PYTHON, CephPool, Converter, Poller
 from nova0.objects.errors import DriverError, NoSpace, Stale, VolumeError
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
@@ -47,6 +47,7 @@ class RbdVolumeDriver(VolumeDriver):
     def __init__(self, backend: str, argument: str, machine: Machine) -> None:
         super().__init__(backend, argument, machine)
         self._ceph, self._locks = CephPool.of(argument), Locks()
+        self._poller = Poller(self._ceph)
         self._generations: dict[str, int] = {}
         self._untidy: set[str] = set()
         self._facts: dict[str, Any] = {"total": 0, "free": 0, "shared": "", "seen": [], "states": []}
@@ -96,6 +97,7 @@ class RbdVolumeDriver(VolumeDriver):
     def close(self) -> None:
         if self._looking:
             self._looking.kill()
+        self._poller.close()
 
     def pool(self) -> Pool:
         if self._trouble and not (self._facts["shared"] or self._facts["states"]):
@@ -165,8 +167,11 @@ class RbdVolumeDriver(VolumeDriver):
         return msgspec.convert({"targets": targets}, RbdTargets)
 
     def _look(self) -> None:
+        """Poll the pool. Only the failure of a new process counts, because one connection can fail on its own."""
+        seen = self._facts["seen"]
         try:
-            self._facts, self._trouble = self._ceph.ask("look", seen=self._facts["seen"]), ""
+            facts = None if self._trouble else self._poller.poll(seen)
+            self._facts, self._trouble = facts or self._ceph.ask("look", seen=seen), ""
         except (VolumeError, NoSpace, OSError) as error:
             self._trouble = getattr(error, "message", None) or f"{error}: see `nova0 doctor`"
             self._facts["states"] = self._states_from_monitors()
