@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import json
 import os
@@ -15,7 +16,7 @@ from msgspec.structs import replace
 from nova0.drivers.findings import WARNING, Look
 from nova0.host.volumes import backends, removal
 from nova0.host.volumes.rbd import access, driver
-from nova0.objects.errors import Stale, VolumeError
+from nova0.objects.errors import NoSpace, Stale, VolumeError
 from nova0.objects.volume import Source, Volume, VolumeKey, target_of
 from tests import ceph
 from tests.unit.volumes.ceph_lab import CephLab, Guest, key_file
@@ -276,6 +277,43 @@ def test_a_full_degraded_or_stopped_ceph_is_reported(lab, cluster, monkeypatch):
         after("pool set volumes size 1 --yes-i-really-mean-it")
     reported()
     lab.ready()
+
+
+@contextlib.contextmanager
+def full(cluster):
+    """Make Ceph full by lowering its ratios."""
+
+    def set_ratios(is_full, *ratios):
+        for name, ratio in ratios:
+            cluster.run("ceph", "osd", f"set-{name}-ratio", ratio)
+        wait_until(lambda: ("full" in access.CephPool.of(cluster.argument).ask("states")) == is_full, timeout_s=120)
+
+    try:
+        set_ratios(True, ("nearfull", "0.0001"), ("backfillfull", "0.0002"), ("full", "0.0003"))
+        yield
+    finally:
+        set_ratios(False, ("full", "0.95"), ("backfillfull", "0.9"), ("nearfull", "0.85"))
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("has_trash", [True, False])
+def test_a_volume_that_is_deleted_while_ceph_is_full_leaves_no_image(lab, cluster, has_trash, monkeypatch):
+    """librbd removes an image through the object rbd_trash, which a full pool cannot create."""
+    monkeypatch.setattr(driver.RbdVolumeDriver, "upkeep", lambda self: [])
+    volume = lab.create()
+    with lab.attached(volume) as target:
+        does(target, "write 0 32M")
+    subprocess.run(["rados", "-c", cluster.conf, "-p", "volumes", "rm", "rbd_trash"], capture_output=True)
+    if has_trash:  # A host creates the object when it connects.
+        lab.restart()
+    prefix = json.loads(cluster.run("rbd", "info", f"volumes/{target.image}", "--format=json"))["block_name_prefix"]
+    with full(cluster):
+        with contextlib.nullcontext() if has_trash else pytest.raises(NoSpace, match="will be removed"):
+            lab.api.delete(lab.next(volume))
+        assert prefix not in cluster.run("rados", "-p", "volumes", "ls")
+        assert bool(traces(cluster, volume)) != has_trash
+    lab.machines["store"].volumes.finish_deletes()
+    assert not traces(cluster, volume)
 
 
 @long

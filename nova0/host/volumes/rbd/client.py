@@ -61,6 +61,7 @@ class Ceph:
         self._status: dict[str, Any] = {}
         self._summary: Any = None
         self._monitor, self._status_expires_at = "", 0.0
+        self._has_trash = False
 
     def ask(self, prefix: str, monitor: str | None = None, **arguments: Any) -> Any:
         command = json.dumps({"prefix": prefix, "format": "json", **arguments})
@@ -167,6 +168,11 @@ class Ceph:
         marks = Record(self, "pool")  # only who reaches the pool can claim its volumes
         if not marks.values:
             marks.put({secrets.token_hex(16): None})
+        if not self._has_trash:  # librbd needs this object to remove an image, and cannot create it in a full pool.
+            with contextlib.suppress(rados.Error), rados.WriteOpCtx() as operation:
+                operation.new(rados.LIBRADOS_CREATE_IDEMPOTENT)
+                self.objects.operate_write_op(operation, "rbd_trash")
+                self._has_trash = True
         total, free = self.capacity()
         shared = f"{self.cluster.get_fsid()}:{self.objects.get_pool_id()}:{min(marks.values)}"
         return {"total": total, "free": free, "shared": shared, "seen": now, "states": self.states()}
@@ -346,6 +352,12 @@ class Volume:
                             opened.remove_snap(snapshot)
                 with contextlib.suppress(rbd.ImageNotFound):
                     rbd.RBD().remove(self.ceph.objects, name)
+                if name in rbd.RBD().list(self.ceph.objects):  # librbd reports a failed move to the trash as ENOENT.
+                    with self._opened(image) as opened:
+                        opened.resize(0)
+                    raise Refused(
+                        "NoSpace", f"Ceph is full: the emptied image {name} will be removed when it has space"
+                    )
                 self.record.put({}, without=[f"image {name}"])
 
     def read_from(self, snapshot: str | None) -> dict[str, Any]:
