@@ -12,6 +12,7 @@ The local rows apply to guests that cannot open a volume themselves; `guest_volu
 column is a design without a relay, in which the client connects to a daemon that flushes every write.
 
 The goal is a ratio of 0.9 for all remote loads. An attachment should take at most 1 s, and a live snapshot 0.5 s.
+A backup of a Ceph volume should take at most 0.2 of the first one's time after 1 % of its blocks have changed.
 """
 
 from gevent import monkey
@@ -21,12 +22,14 @@ monkey.patch_all()
 import argparse  # noqa: E402
 import contextlib  # noqa: E402
 import json  # noqa: E402
+import os  # noqa: E402
+import random  # noqa: E402
 import statistics  # noqa: E402
 import subprocess  # noqa: E402
 import sys  # noqa: E402
 import tempfile  # noqa: E402
 import time  # noqa: E402
-from collections.abc import Callable, Iterator  # noqa: E402
+from collections.abc import Callable, Iterable, Iterator  # noqa: E402
 from functools import partial  # noqa: E402
 from pathlib import Path  # noqa: E402
 from socket import IPPROTO_TCP, TCP_NODELAY, create_server  # noqa: E402
@@ -35,8 +38,9 @@ sys.path.insert(0, str(Path(__file__).parents[2]))
 
 import reports  # noqa: E402
 
+from nova0.objects.backup import BLOCK_BYTES  # noqa: E402
 from tests import ceph  # noqa: E402
-from tests.unit.volumes.ceph_lab import CephLab, Guest  # noqa: E402
+from tests.unit.volumes.ceph_lab import Backups, CephLab, Guest  # noqa: E402
 from tests.unit.volumes.storage_lab import StorageLab, an_export, new_id  # noqa: E402
 from tests.waiting import wait_until  # noqa: E402
 
@@ -194,9 +198,29 @@ def ceph_rows(runs: int) -> None:
                 rounds = [[bench(way, *load) for way in ways] for _ in range(runs)]
                 theirs, ours = (statistics.median(some) for some in zip(*rounds, strict=True))
                 print(f"{what:36} {theirs:7.0f} {ours:7.0f} {ours / theirs:9.2f}")
+            ceph_backups(lab, runs)
         finally:
             lab.close()
             cluster.remove()
+
+
+def ceph_backups(lab: CephLab, runs: int) -> None:
+    """Print the times of the first backup of a volume with 2 GiB of random data, and of those after 1 % has changed."""
+    volume, noise = lab.create(2), lab.directory / "noise"
+    blocks, backups = volume.size_bytes // BLOCK_BYTES, Backups(lab, volume, lab.directory / "repository")
+    with Guest(lab.attach(volume)) as guest:
+
+        def backup_after_writing(numbers: Iterable[int]) -> float:
+            for number in numbers:
+                noise.write_bytes(os.urandom(BLOCK_BYTES))
+                assert guest.does(f"write -s {noise} {number * BLOCK_BYTES} {BLOCK_BYTES}")
+            return seconds(backups.take)
+
+        first = backup_after_writing(range(blocks))
+        later = statistics.median(
+            backup_after_writing(random.sample(range(blocks), blocks // 100)) for _ in range(runs)
+        )
+    print(f"{'rbd: backup after 1 % has changed':36} {later:6.3f} s, {later / first:.2f} of the first ({first:.1f} s)")
 
 
 def bench(way: list[str], size: int, depth: int, count: int, writes: bool) -> float:

@@ -131,10 +131,10 @@ class QemuImg(ExitStack):
         cache = ["-t", "none"] if bypasses_cache and file_server.supports_direct_io(target) else []
         self.run(["convert", *cache, "-O", disk_format, *source, self.name(target)], check_with_space)
 
-    def run(self, words: list[str], check: Callable[[], None] = lambda: None) -> bytes:
-        """Run qemu-img and return its standard output. An error that `check` raises ends the program."""
+    def run(self, words: list[str], check: Callable[[], None] = lambda: None, program: str = "qemu-img") -> bytes:
+        """Run qemu-img or qemu-io and return its standard output. An error that `check` raises ends the program."""
         user = [f"--reuid={self._owner.uid}", f"--regid={self._owner.gid}", "--clear-groups"]
-        command = ["setpriv", *([] if os.geteuid() else user), "--no-new-privs", "--pdeathsig=KILL", "--", "qemu-img"]
+        command = ["setpriv", *([] if os.geteuid() else user), "--no-new-privs", "--pdeathsig=KILL", "--", program]
         with subprocess.Popen(
             [*command, *words],
             stdin=subprocess.DEVNULL,
@@ -149,11 +149,12 @@ class QemuImg(ExitStack):
                     with suppress(subprocess.TimeoutExpired):
                         process.communicate(timeout=LOOK_S)
                 output, complaint = process.communicate()
+                complaint += output if program == "qemu-io" else b""  # qemu-io prints its I/O errors there.
                 why = complaint.decode(errors="replace").strip()[-300:]
             finally:
                 process.kill()
         if "No space left" in why:
             raise NoSpace(f"{why}: a copy of the disk does not fit: free space on that host")
         if process.returncode:
-            raise DriverError(why or f"qemu-img exited with status {process.returncode}")
+            raise DriverError(why or f"{program} exited with status {process.returncode}")
         return output

@@ -6,13 +6,16 @@ import contextlib
 import os
 import signal
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
+from nova0.objects.backup import Bitmaps, Extent
 from nova0.objects.volume import RbdTarget, Volume
+from nova0.repository.manifest import Blob
+from nova0.repository.repository import Repository
 from nova0.rpcapi.volume import VolumeAPI
-from tests.unit.volumes.storage_lab import StorageLab, an_export, qemu_words
+from tests.unit.volumes.storage_lab import StorageLab, an_export, new_id, qemu_words
 from tests.waiting import wait_until
 
 
@@ -84,3 +87,34 @@ def key_file(target: RbdTarget, folder: Path) -> list[str]:
         "--keyfile",
         str(folder / "key"),
     ]
+
+
+class Backups:
+    """Backs up one volume into a real repository, as `nova0 backup --all` does."""
+
+    def __init__(self, lab: CephLab, volume: Volume, path: Path) -> None:
+        self.lab, self.volume, self.repository = lab, volume, Repository.create(path, "c1")
+        self.blob: Blob | None = None
+        self.bitmap, self.read_bytes = "", 0
+
+    def take(self, host: str = "store", is_saved: bool = True, meanwhile: Callable[[], object] = lambda: None) -> bool:
+        """Take a backup, and return whether it was incremental. Unless it `is_saved`, the repository forgets it."""
+        capture_id, compute = new_id(), self.lab.compute(host)
+        bitmaps = Bitmaps(since=self.bitmap, new=self.repository.new_bitmap())
+        self.lab.controller.stub(VolumeAPI, host).begin_capture(self.lab.next(self.volume), capture_id, bitmaps)
+        meanwhile()
+        disk = wait_until(lambda: compute.capture_status(capture_id).disks, timeout_s=300)["vda"]
+
+        def extents() -> Iterator[Extent]:
+            offset = self.read_bytes = 0
+            while offset < disk.size:
+                chunk = compute.read_capture(capture_id, "vda", offset)
+                self.read_bytes += sum(len(one.data) for one in chunk.extents)
+                yield from chunk.extents
+                offset = chunk.end
+
+        blob = self.repository.write(disk.size, extents(), self.blob if disk.incremental else None)
+        compute.end_capture(capture_id)
+        if is_saved:
+            self.blob, self.bitmap = blob, bitmaps.new
+        return disk.incremental

@@ -15,6 +15,7 @@ import msgspec
 
 from nova0.host.disk.copies import QemuImg
 from nova0.host.volumes.driver import Check
+from nova0.objects.backup import BLOCK_BYTES
 from nova0.objects.errors import NoSpace, Stale, VolumeError, VolumeNotFound
 from nova0.objects.fields import PathPart
 from nova0.objects.volume import RbdTarget
@@ -25,6 +26,7 @@ CLIENT = Path(__file__).with_name("client.py")
 COMMAND = ("setpriv", "--pdeathsig=KILL", PYTHON, "-I", str(CLIENT))
 WITHIN_S = 45.0
 POLL_TIMEOUT_S = 10.0  # After this time, a new process repeats the poll with the usual timeouts.
+MAX_READS = 1024  # This limits the length of qemu-io's command line.
 _ERRORS = {kind.__name__: kind for kind in (NoSpace, Stale, VolumeError, VolumeNotFound)}
 
 
@@ -55,14 +57,23 @@ class CephPool:
         generation: int | None = None,
         *,
         within_s: float = WITHIN_S,
+        check: Check | None = None,
         **arguments: Any,
     ) -> Any:
-        """Call a method of client.Volume or client.Ceph. Raise VolumeError, VolumeNotFound, NoSpace or Stale."""
+        """Call a method of client.Volume or client.Ceph. Raise VolumeError, VolumeNotFound, NoSpace or Stale.
+
+        `check` is called every second, and an error that it raises kills the process.
+        """
         request = {"action": action, "volume": volume_id, "generation": generation, "arguments": arguments}
         pipe = subprocess.PIPE
         with subprocess.Popen(COMMAND, stdin=pipe, stdout=pipe, stderr=pipe, cwd="/") as process:
             try:
-                body = json.dumps(request | {"ceph": asdict(self)}).encode()
+                body: bytes | None = json.dumps(request | {"ceph": asdict(self)}).encode()
+                while check and within_s > 1 and process.poll() is None:
+                    check()
+                    with contextlib.suppress(subprocess.TimeoutExpired):
+                        process.communicate(body, timeout=1)
+                    body, within_s = None, within_s - 1
                 output, errors = process.communicate(body, timeout=within_s)
             except subprocess.TimeoutExpired:
                 raise VolumeError(f"Ceph does not answer within {within_s:.0f} s: see `ceph -s`") from None
@@ -128,6 +139,14 @@ class Converter(QemuImg):
 
     def convert(self, words: list[str], check: Check) -> None:
         self.run(["convert", *self._keys, *words], check)
+
+    def copy_blocks(self, source: str, target: Path, blocks: list[int], size: int, check: Check) -> None:
+        """Copy blocks of BLOCK_BYTES from `source` into an empty qcow2 file, and leave the others unallocated."""
+        node = self.node(target, "qcow2") | {"backing": json.loads(source.removeprefix("json:"))}
+        reads = [f"-cread -q {one * BLOCK_BYTES} {min(BLOCK_BYTES, size - one * BLOCK_BYTES)}" for one in blocks]
+        for first in range(0, len(reads), MAX_READS):
+            words = [*self._keys, "--copy-on-read", *reads[first : first + MAX_READS], "-cflush"]
+            self.run([*words, f"json:{json.dumps(node)}"], check, program="qemu-io")
 
     def _in_memory(self, text: str) -> str:
         descriptor = self.enter_context(memfd.holding(text.encode()))

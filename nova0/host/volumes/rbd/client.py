@@ -12,6 +12,7 @@ A volume's record is the map of the object nova0.<id>, which no export reaches:
     export <user>           each that is open
     client <user> <address> each process that was seen with an export's key
     copier <user>           of a qemu-img
+    backup <bitmap>         the snapshot that a backup has read, which is kept for the next incremental backup
 """
 
 from __future__ import annotations
@@ -33,6 +34,8 @@ import rbd  # type: ignore[import-not-found]
 CONNECT_S, ANSWER_S = 5, 20
 BLOCKLIST_S = 30 * 86400.0  # a connection outlives its ticket, for as long as its process keeps trying
 MOMENT = "copy-"  # begins the name of a snapshot that is there for as long as a copy takes
+OLD_CAPTURE = "00000000-0000-4000-8000-000000000000"  # An interrupted backup of an earlier release left this snapshot.
+MAX_BACKUP_SNAPSHOTS, BACKUP_MAX_AGE_S = 8, 40 * 86400.0  # Each repository needs two snapshots of a volume.
 MAX_MAPPED_GROUPS = 256  # Each placement group costs a request, and this many have met every OSD of a small cluster.
 MAX_CHECKED_VOLUMES = 64  # With more volumes, listing the sessions is cheaper than reading every record.
 STATUS_MAX_AGE_S = 300.0  # Quotas and other settings can change without a change in Ceph's health.
@@ -372,16 +375,79 @@ class Volume:
     def write_to(self, name: str) -> dict[str, Any]:
         return self._copier(self.record.all("image")[name], False)
 
-    def end_copies(self, read: str | None = None) -> None:
-        """`read`: a snapshot that must still be there, for one that was removed reads as zeroes."""
+    def changes(self, snapshot: str, since: str) -> dict[str, Any]:
+        """Return a snapshot's `digest`, and the `extents` that differ from the backup `since`, or None if unknown.
+
+        A guest that has missed the creation of a snapshot, for example during a partition, writes into that snapshot.
+        No later diff shows such a write. The digest covers the versions of the snapshot's objects, and so reveals it.
+        """
+        if (image := self._holder(snapshot)) is None:
+            raise Refused("VolumeError", "the snapshot was removed while it was copied: try again")
+        base, sizes = self.record.all("backup").get(since), self._snapshots(image)
+        if base and sizes.get(base["snapshot"]) == sizes.get(snapshot, 0):
+            _, versions = self._diff(image, None, base["snapshot"])
+            if _digest(versions) == base["digest"]:
+                extents, changed = self._diff(image, base["snapshot"], snapshot)
+                if base["snapshot"] in self._snapshots(image):
+                    return {"extents": extents, "digest": _digest(versions | changed)}
+        return {"extents": None, "digest": _digest(self._diff(image, None, snapshot)[1])}
+
+    def end_copies(self, read: str | None = None, backup: dict[str, str] | None = None) -> None:
+        """Remove the keys of copies, and the internal snapshots that no backup needs.
+
+        `read` names a snapshot that must still exist, because a removed one reads as zeros. If `backup` has the
+        snapshot's `digest` and the bitmap names `new` and `since`, that snapshot is kept for the next backup.
+        """
         if read and not self._holder(read):
             raise Refused("VolumeError", "the snapshot was removed while it was copied: try again")
         for user in self.record.all("copier"):
             self.ceph.ask("auth rm", entity=f"client.{user}")
             self.record.put({}, without=[f"copier {user}"])
-        for name in self._snapshots(self._current()) if self.size() else ():
-            if name.startswith(MOMENT):
-                self.delete_snapshot(name)
+        if backup:
+            repository = backup["new"].rpartition("-")[0]
+            superseded = {name for name in self.record.all("backup") if name.startswith(repository)}
+            superseded -= {backup["new"], backup["since"]}
+            entry = {"snapshot": read, "digest": backup["digest"], "time": time.time()}
+            self.record.put({f"backup {backup['new']}": entry}, without=[f"backup {name}" for name in superseded])
+            self.delete_snapshot(OLD_CAPTURE)
+        kept = self._prune_backups()
+        for image in self.record.all("image").values():
+            for name in () if image.get("unused") or not self.size() else self._snapshots(image):
+                if name.startswith(MOMENT) and name not in kept:
+                    with self._opened(image) as opened:
+                        opened.remove_snap(name)
+
+    def _prune_backups(self) -> set[str]:
+        """Forget the backups that are too old, too many or not of the current image. Return the others' snapshots."""
+        backups, present = self.record.all("backup"), self._snapshots(self._current()) if self.size() else {}
+        usable = [name for name, one in backups.items() if one["snapshot"] in present]
+        usable = [name for name in usable if abs(time.time() - backups[name]["time"]) < BACKUP_MAX_AGE_S]
+        kept = sorted(usable, key=lambda name: backups[name]["time"])[-MAX_BACKUP_SNAPSHOTS:]
+        if dropped := [f"backup {name}" for name in backups if name not in kept]:
+            self.record.put({}, without=dropped)
+        return {backups[name]["snapshot"] for name in kept}
+
+    def _diff(
+        self, image: dict[str, Any], since: str | None, snapshot: str
+    ) -> tuple[list[tuple[int, int]], dict[int, int]]:
+        """Return the extents that changed between two snapshots, and the later version of each of their objects.
+
+        An object without data has the version 0. If `since` is None, the extents cover all data of the snapshot.
+        """
+        extents, versions = list[tuple[int, int]](), dict[int, int]()
+        with self._opened(image, read_only=True) as opened:
+            opened.set_snap(snapshot)
+            opened.diff_iterate(0, opened.size(), since, lambda *one: extents.append(one[:2]), whole_object=True)
+            object_bytes = opened.stat()["obj_size"]
+            with self.ceph.cluster.open_ioctx2(opened.data_pool_id()) as objects:
+                objects.set_read(opened.snap_get_id(snapshot))
+                for offset, length in extents:
+                    for number in range(offset // object_bytes, (offset + length - 1) // object_bytes + 1):
+                        versions[number] = 0
+                        with contextlib.suppress(rados.ObjectNotFound):
+                            if objects.stat(f"{image['data']}.{number:016x}")[0]:
+                                versions[number] = objects.get_last_version()
+        return extents, versions
 
     def _close(self, but: set[str]) -> None:
         """Without its user no new process gets in. Those that are in are found three ways: noted earlier, in session
@@ -451,6 +517,10 @@ class Volume:
                     "VolumeError", f"the header of {image['name']} was forged: check the hosts that had access to it"
                 )
             yield opened
+
+
+def _digest(versions: dict[int, int]) -> str:
+    return hashlib.sha256(json.dumps(sorted(one for one in versions.items() if one[1])).encode()).hexdigest()
 
 
 def _answer(command: str, code: int, output: bytes, words: str) -> Any:

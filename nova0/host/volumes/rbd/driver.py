@@ -10,7 +10,7 @@ import contextlib
 import logging
 import os
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +24,7 @@ from nova0.host.volumes import storage_daemon
 from nova0.host.volumes.driver import GIB, Check, Image, Machine, VolumeDriver
 from nova0.host.volumes.rbd import key_types
 from nova0.host.volumes.rbd.access import PYTHON, CephPool, Converter, Poller
+from nova0.objects.backup import BLOCK_BYTES, Bitmaps
 from nova0.objects.errors import DriverError, NoSpace, Stale, VolumeError
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
@@ -37,6 +38,8 @@ OPENING_LOOK_S, OPENING_S = 2.0, 20.0  # and for how long after an export was ha
 FIRST_LOOK_S = 3.0  # for which the host's start waits
 STATES_TIMEOUT_S = 15.0
 REMOVE_S = 86400.0  # each request in it has its own time-out
+DIFF_TIMEOUT_S = 86400.0  # Each of its requests has a timeout, too.
+TIDY_INTERVAL_S = 86400.0  # The snapshots of backups expire even if nothing else happens to their volume.
 
 
 class RbdVolumeDriver(VolumeDriver):
@@ -50,6 +53,7 @@ class RbdVolumeDriver(VolumeDriver):
         self._poller = Poller(self._ceph)
         self._generations: dict[str, int] = {}
         self._untidy: set[str] = set()
+        self._tidied_at: dict[str, float] = {}
         self._facts: dict[str, Any] = {"total": 0, "free": 0, "shared": "", "seen": [], "states": []}
         self._trouble = "Ceph has not answered yet: see `ceph -s`"
         self._looked_at, self._opening_until = 0.0, 0.0
@@ -89,7 +93,10 @@ class RbdVolumeDriver(VolumeDriver):
         return []
 
     def tidy(self, volume_id: str) -> None:
-        if volume_id in self._untidy and not self._trouble:
+        now = time.monotonic()
+        is_due = volume_id in self._untidy or now - self._tidied_at.setdefault(volume_id, now) > TIDY_INTERVAL_S
+        if is_due and not self._trouble:
+            self._tidied_at[volume_id] = now
             with contextlib.suppress(Stale):  # another host has it now
                 self._remove_unused(volume_id)
             self._untidy.discard(volume_id)
@@ -123,6 +130,7 @@ class RbdVolumeDriver(VolumeDriver):
         self._new_image(volume, content, check, replaces=False)
 
     def delete(self, volume_id: str) -> None:
+        self._tidied_at.pop(volume_id, None)
         try:
             self._change("delete", volume_id)
             self._remove_unused(volume_id)
@@ -155,6 +163,33 @@ class RbdVolumeDriver(VolumeDriver):
         wanted = Source(volume_id=volume_id, snapshot_id=snapshot_id)
         with self._converter() as converter, self._reading(wanted, converter) as (source, _):
             converter.convert(["-O", disk_format, source, converter.name(target)], check)
+
+    def capture(
+        self, volume_id: str, target: Path, bitmaps: Bitmaps, started: Callable[[], None], check: Check
+    ) -> bool:
+        """Copy a new snapshot, or only its differences from the snapshot that was kept for `bitmaps.since`."""
+        self._untidy.add(volume_id)
+        result: dict[str, Any] = {}
+        try:
+            reading = self._ceph.ask("read_from", volume_id, snapshot=None)
+            started()
+            snapshot, size, extents, backup = reading["snapshot"], reading["size"], None, None
+            if bitmaps.new:
+                changes = self._ceph.ask(
+                    "changes", volume_id, snapshot=snapshot, since=bitmaps.since, within_s=DIFF_TIMEOUT_S, check=check
+                )
+                extents, backup = changes["extents"], msgspec.structs.asdict(bitmaps) | {"digest": changes["digest"]}
+            with self._converter() as converter:
+                source = converter.image(msgspec.convert(reading["target"], RbdTarget), snapshot)
+                if extents is None:
+                    converter.convert(["-O", "qcow2", source, converter.name(target)], check)
+                else:
+                    copies.make_empty(target, size, self.machine.owner)
+                    converter.copy_blocks(source, target, _blocks(extents), size, check)
+            result = {"read": snapshot, "backup": backup}
+            return extents is not None
+        finally:
+            self._ceph.ask("end_copies", volume_id, **result)
 
     def exports(self, volume_id: str) -> tuple[Export, ...]:
         return msgspec.convert(self._ceph.ask("exports", volume_id), tuple[Export, ...])
@@ -241,3 +276,9 @@ class RbdVolumeDriver(VolumeDriver):
                 yield converter
         except DriverError as error:
             raise VolumeError(error.message) from error
+
+
+def _blocks(extents: list[tuple[int, int]]) -> list[int]:
+    """Return the numbers of the backup blocks that overlap the extents, in ascending order."""
+    ranges = (range(offset // BLOCK_BYTES, (offset + length - 1) // BLOCK_BYTES + 1) for offset, length in extents)
+    return sorted(set().union(*ranges))
