@@ -35,6 +35,7 @@ def cloud(switch, capability_cache, tiny_image):
     lab = Lab(switch, capability_cache, tiny_image.manifest.parent, hosts=2)
     try:
         lab.backends = {"lab1": f"ceph:rbd:{cluster.pool('volumes')}", "lab2": ""}
+        lab.options["NOVA0_SERVER_METRICS_INTERVAL"] = "2"
         lab.start()
         with lab.first.inside():
             made = RealCloud(lab)
@@ -99,6 +100,32 @@ def test_a_guest_with_its_root_in_ceph_writes_and_sees_it_grow_and_no_disk_has_i
     for path in (*(folder / "libvirt").rglob("*"), *folder.glob("log/*"), *folder.glob("instances-records/*")):
         content = path.read_bytes() if path.is_file() else b""
         assert key.encode() not in content and base64.b64decode(key) not in content, path
+
+
+@pytest.mark.long
+@pytest.mark.timeout(1200)
+def test_an_encrypted_volume_is_measured_grows_and_returns_to_its_snapshot(cloud):
+    def written_bytes(volume):
+        lines = cloud.nova0("metrics", "--servers").splitlines()
+        return sum(
+            float(one.split()[-1]) for one in lines if "volume_disk_written_bytes_total{" in one and volume in one
+        )
+
+    kind = cloud.request("POST", "/volume/v3/types", {"volume_type": {"name": "sealed"}}).json()["volume_type"]["id"]
+    luks = {"encryption": {"provider": "luks", "control_location": "front-end"}}
+    assert cloud.request("POST", f"/volume/v3/types/{kind}/encryption", luks).ok
+    (_, root), data = launch(cloud, "one"), cloud.new_volume(name="data", volume_type="sealed")
+    cloud.nova0("volume", "attach", "data", "one")
+    first = cloud.ssh(f"{THERE}; {WRITE}; cp /dev/shm/noise /root; sync; md5sum < /dev/shm/noise")
+    wait_until(lambda: min(map(written_bytes, (root, data))) >= 4 << 20, timeout_s=120, interval_s=1)
+    cloud.nova0("volume", "snapshot", "data", "first")
+    cloud.nova0("volume", "extend", "data", "2")
+    cloud.wait_idle()
+    assert cloud.ssh(f"{WRITE}; cat /sys/block/vdb/size") == str(2 << 21)
+    cloud.nova0("volume", "detach", "data")
+    cloud.nova0("volume", "revert", "data", "--yes")
+    cloud.nova0("volume", "attach", "data", "one")
+    assert cloud.ssh(SUM) == first
 
 
 @pytest.mark.long
