@@ -7,6 +7,7 @@ import pytest
 
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress
+from nova0.controller.data_files import staged_disks
 from nova0.controller.hosts import retry
 from nova0.controller.recovery import inventory, missing
 from nova0.controller.volume import attachments
@@ -130,6 +131,44 @@ def test_a_stopped_server_with_a_root_volume_returns_stopped_and_gets_a_free_add
     assert not any(restore(world, repository, server).values())
     assert world.show(server)["status"] == "SHUTOFF" and world.show(server)["addresses"] not in ({}, addresses)
     assert world.do(server, "os-start")["status"] == "ACTIVE"
+
+
+def test_a_volume_gets_another_type_once_it_is_restored_if_no_pool_supports_its_own(world, repository, monkeypatch):
+    def restore_volume(volume):
+        world.history.clear()
+        run = restoring.DiskRestore(client(world), repository, world.controller_dir, Progress(quiet=True))
+        run.one(None, "volume", volume)
+        return run.results[0]["error"], run.warnings
+
+    def fail(*_):
+        raise FileNotFoundError
+
+    names = {"single": "__DEFAULT__", "first": "shared-restored", "second": "shared-restored"}
+    for name, specs in (("replicated", {}), ("shared", {"multiattach": "<is> True"})):
+        assert cinder(world, "POST", "/types", {"volume_type": {"name": name, "extra_specs": specs}}).ok
+    volumes = {
+        one: world.new_volume(name=one, volume_type="replicated" if one == "single" else "shared") for one in names
+    }
+    type_ids = world.sql("SELECT DISTINCT type_id FROM volume")
+    back_up(world, repository)
+    for id in volumes.values():
+        cinder(world, "DELETE", f"/volumes/{id}")
+    world.wait_idle()
+    for (id,) in type_ids:  # No pool supports the types from now on.
+        assert cinder(
+            world, "POST", f"/types/{id}/extra_specs", {"extra_specs": {"replication_enabled": "<is> True"}}
+        ).ok
+    with monkeypatch.context() as patch:
+        patch.setattr(staged_disks, "send", fail)
+        assert restore_volume(volumes["single"])[0]
+    for name, id in volumes.items():
+        error, [warning] = restore_volume(id)
+        assert not error and warning.endswith(f"is no longer replicated, and now has the type {names[name]}")
+        assert (world.volume(id)["volume_type"], world.volume(id)["multiattach"]) == (names[name], name != "single")
+    run = restoring.DiskRestore(client(world), repository, world.controller_dir, Progress(quiet=True))
+    run.disk_as_volume(None, "volume", "single", None, "copy")
+    assert "not copied: the type replicated of volume copy" in run.results[0]["notes"][0]
+    assert world.volume(run.results[0]["new_id"])["volume_type"] == "__DEFAULT__"
 
 
 def test_uefi_and_tpm_state_return_with_the_server(world, repository):

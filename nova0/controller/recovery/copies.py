@@ -21,7 +21,8 @@ from nova0.controller.recovery.operations.boot_test import BootTest, BootTestSta
 from nova0.controller.recovery.operations.restore_copy import RestoreCopy, RestoreCopyState, admin_context, discard
 from nova0.controller.recovery.signs_of_life import Expectation
 from nova0.controller.volume import quotas as volume_quotas
-from nova0.controller.volume import work
+from nova0.controller.volume import types, work
+from nova0.controller.volume.operations import substitute_types
 from nova0.controller.volume.operations.recover import RecoverVolume
 from nova0.controller.volume.tables import VolumeRow
 from nova0.objects.backup_copy import TEST_PROJECT, CopyOrder, CopyStatus, Outcome
@@ -43,7 +44,7 @@ def check(context: OperationContext, order: CopyOrder) -> None:
 def begin(context: OperationContext, order: CopyOrder) -> tuple[str, list[str]]:
     """Start to restore a copy from its staged files. Return the workflow's ID, and what the copy does not get."""
     try:
-        return context.store.write(lambda: _begin(order))
+        return context.store.write(lambda: _begin(order, context.liveness.is_alive))
     except ApiError as error:
         raise RecoveryRefused(error.message) from error
 
@@ -116,18 +117,23 @@ def _check_volume_quota(order: CopyOrder, id: str) -> None:
     volume_quotas.check(saved.label.project_id, volume_rows.type_for(saved), volumes=1, gigabytes=saved.volume.size_gb)
 
 
-def _begin(order: CopyOrder) -> tuple[str, list[str]]:
+def _begin(order: CopyOrder, is_alive: substitute_types.IsAlive) -> tuple[str, list[str]]:
     _check(order)
     # The workflow has no user, so that only administrators see it and the host names in its errors.
     caller = RequestContext(request_id=f"req-{new_id()}", user_id="", project_id=_project_of(order))
+    lost_types = []
     for id in order.volumes:
         if not order.is_test:
             _check_volume_quota(order, id)  # The volumes that were created before this one now count.
         row = copy_rows.create_volume(order, id)
+        if substitute_types.is_needed(row, is_alive):
+            lost_types.append(
+                f"the type {types.of(row.type_id).name} of volume {row.name} (no available pool supports it)"
+            )
         work.begin(RecoverVolume.kind, row, admin_context(row, caller.request_id), copy=new_id())
     state = RestoreCopyState(label=order.name, stage="restoring the volumes", volume_ids=list(order.volumes))
     if (server := order.server) is None:
-        return RestoreCopy.record(caller, f"restore:{state.volume_ids[0]}", state).uuid, []
+        return RestoreCopy.record(caller, f"restore:{state.volume_ids[0]}", state).uuid, lost_types
     left_out, subject = copy_rows.create_server(order, server), f"restore:{server.new_id}"
     if order.test_timeout_s is not None:
         test = BootTestState(
@@ -142,4 +148,4 @@ def _begin(order: CopyOrder) -> tuple[str, list[str]]:
     state.server_id, state.disk_format = server.new_id, server.disk_format
     transient = server.saved.delete_on_termination
     state.lasting_volume_ids = [id for id, one in order.volumes.items() if one.label.id not in transient]
-    return RestoreCopy.record(caller, subject, state).uuid, list(dict.fromkeys(left_out))
+    return RestoreCopy.record(caller, subject, state).uuid, list(dict.fromkeys(left_out + lost_types))

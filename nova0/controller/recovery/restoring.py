@@ -172,7 +172,8 @@ def _notes(context: OperationContext, operation: OperationRow) -> list[str]:
         return [*restarts, *host_dependencies.notes(operation.subject)]
     is_attached = "uuid IN (SELECT server_id FROM volume_attachment WHERE volume_id = ?)"
     servers = [one for one in InstanceRow.where(is_attached, operation.subject) if not missing.contains(one.uuid)]
-    return [
+    warning = RecoverVolume.state_of(operation).warning
+    return [warning] * bool(warning) + [
         f"server {one.name} is still connected to the lost copy: stop it, and then start it"
         for one in servers
         if one.host and context.liveness.is_alive(one.host) and one.vm_state not in (VmState.STOPPED, VmState.SHELVED)

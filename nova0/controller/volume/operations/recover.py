@@ -8,11 +8,11 @@ from nova0.controller.conductor.base import Done, Failed, HostSilent, RetryAfter
 from nova0.controller.data_files import staged_disks, staging
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.hosts import zones
-from nova0.controller.volume import attachments, work
+from nova0.controller.volume import attachments, types, work
+from nova0.controller.volume.operations import substitute_types
 from nova0.controller.volume.operations.base import VolumeOperation
 from nova0.controller.volume.operations.change import Change
 from nova0.controller.volume.operations.copying import CopyState
-from nova0.controller.volume.scheduler import pool_selection
 from nova0.controller.volume.tables import VolumeRow
 from nova0.mesh.errors import FileIncomplete
 from nova0.objects.backup import ROOT_DEVICE
@@ -24,6 +24,8 @@ RESTORING = "restoring-backup"
 
 class RecoverVolumeState(CopyState, kw_only=True):
     rejected_at: str = ""  # The host has tried to use the data in this step, and failed.
+    new_type_id: str = ""  # The volume gets this type with its data, so that a repeated restore warns again.
+    warning: str = ""
 
 
 class RecoverVolume(VolumeOperation[RecoverVolumeState]):
@@ -35,12 +37,16 @@ class RecoverVolume(VolumeOperation[RecoverVolumeState]):
     during = (RESTORING,)
 
     def schedule(self) -> Done:
-        """Choose a pool of the volume's type in any zone, because the original zone may be gone."""
+        """Choose a pool in any zone, and another type if necessary, because the original zone or pool may be gone."""
 
         def commit() -> None:
-            row = self.stored()
-            wanted = VolumeRow(project_id=row.project_id, type_id=row.type_id, size_gb=row.size_gb, zone="")
-            host, backend = pool_selection.choose(wanted, self.context.liveness.is_alive)
+            row, is_alive = self.stored(), self.context.liveness.is_alive
+            kind = old = types.of(row.type_id)
+            if substitute_types.is_needed(row, is_alive):
+                kind = substitute_types.choose(row, is_alive)
+                self.state.new_type_id, self.state.warning = kind.id, substitute_types.describe(old, kind)
+                OperationRow.change({"uuid": self.row.uuid}, data=self.data)
+            host, backend = substitute_types.place(row, kind.id, is_alive)
             work.change(row, host=host, backend=backend, zone=zones.zone_of(host))
 
         return Done(commit=commit)
@@ -60,7 +66,8 @@ class RecoverVolume(VolumeOperation[RecoverVolumeState]):
             return self.later(error)
         except FileNotFoundError:
             raise Failed(staged_disks.INTERRUPTED) from None
-        return Done(commit=lambda: self.finish(attachments.resting_status(self.uuid)))
+        columns = {"type_id": self.state.new_type_id} if self.state.new_type_id else {}
+        return Done(commit=lambda: self.finish(attachments.resting_status(self.uuid), **columns))
 
     def failure(self, error: Exception) -> str:
         self.state.rejected_at = self.step if isinstance(error, VolumeError | ImageUnusable) else ""
