@@ -50,9 +50,10 @@ def audited(cluster, action):  # noqa: F811
 
 def test_one_process_polls_an_unused_pool_without_monitor_commands(lab, cluster, poll):  # noqa: F811
     lab.create()
-    poll()
+    for _ in range(3):
+        poll()
     running = clients()
-    assert audited(cluster, lambda: [poll() for _ in range(3)]) == []
+    assert audited(cluster, lambda: [poll() for _ in range(20)]) == []
     assert clients() == running and len(running) == 1
     lab.kill("store")
     assert clients() == []
@@ -66,6 +67,15 @@ def test_a_polling_process_that_dies_or_hangs_is_replaced(poll, monkeypatch, fau
     with monkeypatch.context() as patch:
         patch.setattr(access, "POLL_TIMEOUT_S", 0.1)
         poll()
+    poll()
+    [second] = clients()
+    assert second != first
+
+
+def test_the_polling_process_is_renewed_before_it_grows(poll, monkeypatch):
+    monkeypatch.setattr(access, "MAX_POLLS", 1)
+    poll()
+    [first] = clients()
     poll()
     [second] = clients()
     assert second != first

@@ -26,6 +26,7 @@ CLIENT = Path(__file__).with_name("client.py")
 COMMAND = ("setpriv", "--pdeathsig=KILL", PYTHON, "-I", str(CLIENT))
 WITHIN_S = 45.0
 POLL_TIMEOUT_S = 10.0  # After this time, a new process repeats the poll with the usual timeouts.
+MAX_POLLS = 180  # librados keeps some memory for each list of sessions, so the process is then replaced.
 MAX_READS = 1024  # This limits the length of qemu-io's command line.
 _ERRORS = {kind.__name__: kind for kind in (NoSpace, Stale, VolumeError, VolumeNotFound)}
 
@@ -93,12 +94,15 @@ class Poller:
     """Keeps one client.py connected to a pool, because starting a process for each poll takes 1 % of a CPU."""
 
     def __init__(self, pool: CephPool) -> None:
-        self._pool = pool
+        self._pool, self._polls = pool, 0
         self._process: subprocess.Popen[bytes] | None = None
 
     def poll(self, seen: list[str]) -> dict[str, Any] | None:
         """Return the result of client.Ceph.poll. After any failure or a timeout, kill the process and return None."""
         request = {"action": "poll", "volume": None, "arguments": {"seen": seen}, "ceph": asdict(self._pool)}
+        if self._polls >= MAX_POLLS:
+            self.close()
+        self._polls += 1
         with contextlib.suppress(OSError, ValueError, KeyError), gevent.Timeout(POLL_TIMEOUT_S, False):
             if self._process is None:
                 pipe = subprocess.PIPE
@@ -112,7 +116,7 @@ class Poller:
 
     def close(self) -> None:
         """Kill the process. The next poll starts another one."""
-        process, self._process = self._process, None
+        process, self._process, self._polls = self._process, None, 0
         if process:
             with contextlib.suppress(OSError), process:
                 process.kill()

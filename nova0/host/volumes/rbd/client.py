@@ -38,7 +38,7 @@ OLD_CAPTURE = "00000000-0000-4000-8000-000000000000"  # An interrupted backup of
 MAX_BACKUP_SNAPSHOTS, BACKUP_MAX_AGE_S = 8, 40 * 86400.0  # Each repository needs two snapshots of a volume.
 MAX_MAPPED_GROUPS = 256  # Each placement group costs a request, and this many have met every OSD of a small cluster.
 MAX_CHECKED_VOLUMES = 64  # With more volumes, listing the sessions is cheaper than reading every record.
-STATUS_MAX_AGE_S = 300.0  # Quotas and other settings can change without a change in Ceph's health.
+STATUS_MAX_AGE_S = 60.0  # A monitor can fail without a change in the OSD map.
 MONITOR_CAPS = "allow service mon r, allow service osd r"
 
 
@@ -63,7 +63,7 @@ class Ceph:
         self.objects.set_osdmap_full_try()  # a volume of a full pool must be detached and deleted
         self._status: dict[str, Any] = {}
         self._summary: Any = None
-        self._monitor, self._status_expires_at = "", 0.0
+        self._status_expires_at = 0.0
         self._has_trash = False
 
     def ask(self, prefix: str, monitor: str | None = None, **arguments: Any) -> Any:
@@ -181,22 +181,25 @@ class Ceph:
         return {"total": total, "free": free, "shared": shared, "seen": now, "states": self.states()}
 
     def poll(self, seen: list[str]) -> dict[str, Any]:
-        """Repeat `look` in a long-lived process, and reuse the monitors' answers while nothing has changed.
+        """Repeat `look` in a long-lived process. Reuse the monitors' answers while the pool is unused and unchanged.
 
-        The monitors write every command to their replicated audit log, but not a ping or a request for statistics.
+        The monitors write every command to their replicated audit log, but not a request for statistics. A ping would
+        show Ceph's health without a command, but `ping_monitor` crashes connected clients of Ceph 16.
         """
-        self._monitor = self._monitor or self.ask("quorum_status")["quorum_leader_name"]
-        reply, used_gb = (
-            json.loads(self.cluster.ping_monitor(self._monitor)),
-            self.cluster.get_cluster_stats()["kb_used"] >> 20,
-        )
-        summary = reply["health"], reply["mon_status"]["election_epoch"], used_gb
-        if summary != self._summary or time.monotonic() > self._status_expires_at:
-            self._status, self._summary, self._status_expires_at = {}, summary, time.monotonic() + STATUS_MAX_AGE_S
+        summary = self._summarize() if self._status and not seen else None
+        if summary is None or summary != self._summary or time.monotonic() > self._status_expires_at:
+            self._status, self._status_expires_at = {}, time.monotonic() + STATUS_MAX_AGE_S
         facts = self.look(seen)
-        if facts["states"]:  # A recovery can end without a change in the summary.
-            self._summary = None
+        self._summary = None if facts["states"] else summary
         return facts
+
+    def _summarize(self) -> tuple[int, int] | None:
+        """Return the epoch of the OSD map as one OSD knows it, and the used GiB. Return None if no OSD is up."""
+        osd = next((one["osd"] for one in self._cached("osd dump")["osds"] if one["up"]), None)
+        if osd is None:
+            return None
+        status = self.cluster.osd_command(osd, json.dumps({"prefix": "status", "format": "json"}), b"")
+        return _answer("status", *status)["newest_map"], self.cluster.get_cluster_stats()["kb_used"] >> 20
 
     def _cached(self, prefix: str, **arguments: Any) -> Any:
         """Return the monitors' answer to a query, which is sent only once until `poll` notices a change."""
