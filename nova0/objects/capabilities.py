@@ -20,7 +20,7 @@ LOCAL_DRIVERS = ("libvirt", "lxc", "uml", "xen")  # These need only installed pr
 VM, CONTAINER, UML, XEN = "hvm", "exe", "uml", "xen"  # These are the values of the image property hw_vm_mode.
 TAP, VETH, EXTERNAL = "tap", "veth", "external"  # An external port has no device on the agent's machine.
 SOCKET, NO_VOLUMES = "socket", "none"
-MOUNT = "mount"  # The host mounts the file system of a volume, which therefore cannot be a root disk or multiattach.
+MOUNT = "mount"  # The host mounts the file system of a volume, which therefore cannot be multiattach.
 # Nova accepts these former names of the modes.
 _MODE_ALIASES = {"hv": VM, "baremetal": VM, "pv": XEN}
 _ACRONYMS = ("cd", "vnc", "numa", "pci", "usb", "oci")
@@ -68,6 +68,8 @@ class Operation(StrEnum):
         "oci_options"  # These are the settings of an OCI container beyond its variables, command and restarts.
     )
     CONTAINER_FILES = "container_files"
+    # The driver runs a container from a volume, and converts a container image for the volumes of its host's pools.
+    CONTAINER_ROOT_VOLUMES = "container_root_volumes"
     ROOT_DISK_GROWTH = "root_disk_growth"
 
     @property
@@ -97,6 +99,13 @@ class Capabilities(msgspec.Struct, frozen=True, kw_only=True):
         Xen caches volumes. Hosts of earlier releases report only their mode, so this cannot be a field.
         """
         return self.volume_kind != MOUNT and self.vm_mode != XEN
+
+    @property
+    def boots_from_volumes(self) -> bool:
+        """Return whether a guest can have its root disk on a volume."""
+        if self.volume_kind == MOUNT:
+            return Operation.CONTAINER_ROOT_VOLUMES in self.operations
+        return self.volume_kind != NO_VOLUMES
 
     @property
     def mirrors_volumes(self) -> bool:

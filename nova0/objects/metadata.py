@@ -15,6 +15,7 @@ from functools import partial
 from typing import Any
 
 from nova0.objects import numa
+from nova0.objects.capabilities import CONTAINER, vm_mode
 from nova0.objects.devices import device_path
 from nova0.objects.instance import Instance
 from nova0.objects.instance_profile import ENDPOINT_URL
@@ -160,6 +161,7 @@ def network_data(instance: Instance) -> dict[str, Any]:
     """Return network_data.json: one link for each port, one network for each address, and the name servers."""
     links, networks, resolvers = [], list[dict[str, Any]](), dict[str, None]()
     is_container = instance.image is not None and instance.image.disk_format == "root-tar"
+    is_container |= instance.root_volume is not None and vm_mode(instance.image_properties) == CONTAINER
     for number, port in enumerate(instance.ports):
         # netplan matches an interface by its permanent MAC address, and the veth of a container has none.
         identity = {"name": f"eth{number}"} if is_container else {"ethernet_mac_address": port.mac}

@@ -20,6 +20,7 @@ from nova0.host.metadata import vendor_data
 from nova0.host.operations import instant
 from nova0.host.virt import capabilities
 from nova0.host.virt.driver import GuestDisks, config_drive_name
+from nova0.objects import oci
 from nova0.objects.capabilities import EXTERNAL
 from nova0.objects.errors import DriverError
 from nova0.objects.host import GuestInfo
@@ -51,9 +52,19 @@ def redefine(guests: Guests, instance: Instance, networks: list[NetworkView]) ->
         found = guests.driver.find(instance.uuid)
         if found is not None and found.power_state not in OFF:
             guests.driver.cut_power(instance.uuid)
+        _connect_root_for_new_user(guests, instance)
         remember(guests, instance)
         disks = _fetch_images(guests, instance, lambda value: None, from_image=False)
         _make(guests, instance, networks, lambda value: None, disks)
+
+
+def _connect_root_for_new_user(guests: Guests, instance: Instance) -> None:
+    """Connect the root volume of an OCI container whose user changes, because the driver looks the user up there."""
+    record = guests.records.get(instance.uuid)
+    if record and instance.root_volume and record.instance.disk == instance.disk:
+        old, new = (oci.readable_settings(one.image_properties, one.user_data) for one in (record.instance, instance))
+        if new.user not in ("", old.user):
+            guests.volumes.connect(record, [one for one in instance.volumes if one.boot_index == 0])
 
 
 def cache_image(guests: Guests, image: ImageRef, progress: Progress) -> None:

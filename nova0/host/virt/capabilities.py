@@ -36,6 +36,7 @@ _NEVER_INFERRED = (
     Operation.OCI_IMAGES,
     Operation.OCI_OPTIONS,
     Operation.CONTAINER_FILES,
+    Operation.CONTAINER_ROOT_VOLUMES,
 )
 
 

@@ -11,7 +11,7 @@ from nova0.host.virt import capabilities, compat
 from nova0.host.virt.consoles import GuestConsoles
 from nova0.host.virt.driver import Driver, Found, GuestDisks
 from nova0.host.virt.snapshots import DiskSnapshots
-from nova0.objects.capabilities import EXTERNAL, MAX_DRIVERS, VM, mode_name, vm_mode
+from nova0.objects.capabilities import EXTERNAL, MAX_DRIVERS, NO_VOLUMES, VM, Operation, mode_name, vm_mode
 from nova0.objects.diagnostics import GuestCounters
 from nova0.objects.errors import DriverError, NotSupported
 from nova0.objects.host import HostState, Trouble
@@ -29,8 +29,8 @@ _BY_SERVER = (
 )  # fmt: skip
 # Only the driver of virtual machines has these features.
 _OF_FIRST = (
-    "check_shared_disk", "clones", "grow_disk", "keep_watchdog", "keeps_guests", "live_migration", "needs_files",
-    "nodes", "owner", "volumes",
+    "check_shared_disk", "clones", "grow_disk", "keeps_guests", "live_migration", "needs_files", "nodes", "owner",
+    "volumes",
 )  # fmt: skip
 
 
@@ -135,6 +135,17 @@ class Combined(_Forwarding, Driver):
     def prepare_image(self, image: ImageRef, file: Path) -> None:
         for part in self._parts:
             part.prepare_image(image, file)
+
+    def create_root_volume(self, image: ImageRef, archive: Path, target: Path, size_gb: int) -> None:
+        able = (one for one in self._parts if Operation.CONTAINER_ROOT_VOLUMES in capabilities.of(type(one)).operations)
+        next(able, self._parts[0]).create_root_volume(image, archive, target, size_gb)
+
+    def keep_watchdog(self, lease: Path) -> None:
+        """Keep the watchdog of each driver whose servers can have a root disk that outlives this host."""
+        for part in self._parts:
+            declared = capabilities.of(type(part))
+            if declared.volume_kind != NO_VOLUMES or Operation.SHARED_STORAGE in declared.operations:
+                part.keep_watchdog(lease)
 
     def remove(self, uuid: str) -> None:
         for part in reversed(self._parts):  # A definition that failed may have left files without a guest.

@@ -275,6 +275,13 @@ class Driver(ABC):
     def prepare_image(self, image: ImageRef, file: Path) -> None:  # noqa: B027
         """Do the slow work for a downloaded image now, so that `define` is quick. A rebuilt guest is still running."""
 
+    def create_root_volume(self, image: ImageRef, archive: Path, target: Path, size_gb: int) -> None:
+        """Write a raw disk with the files of a container image, from which a volume is then filled.
+
+        Only a driver that declares Operation.CONTAINER_ROOT_VOLUMES has this. Raise ImageUnusable or NoSpace.
+        """
+        raise NotSupported(f"{self.host}: the {self.name} driver cannot write a container image to a volume")
+
     def prepare_copy(
         self, instance: Instance, disks: list[Path], check: Callable[[], None]
     ) -> AbstractContextManager[None]:

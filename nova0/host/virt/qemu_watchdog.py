@@ -14,15 +14,17 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import BinaryIO
 
 LOOK_S = 0.25
+NAME = "watchdog"
 
 
-def _lock_of(lease: Path) -> BinaryIO:
+def _lock_of(lease: Path, name: str) -> BinaryIO:
     """The file that it holds locked while it runs."""
-    return os.fdopen(os.open(f"{lease}-watchdog", os.O_RDONLY | os.O_CREAT, 0o600), "rb")
+    return os.fdopen(os.open(f"{lease}-{name}", os.O_RDONLY | os.O_CREAT, 0o600), "rb")
 
 
 def start(lease: Path, host: str, uid: int) -> None:
@@ -31,16 +33,23 @@ def start(lease: Path, host: str, uid: int) -> None:
         return
     if os.geteuid() not in (0, uid):
         raise PermissionError("only root can stop guests without libvirt")
-    command, nowhere = [sys.executable, "-I", "-S", __file__, str(lease.absolute()), host, str(uid)], subprocess.DEVNULL
+    keep_running(lease, NAME, [sys.executable, "-I", "-S", __file__, str(lease.absolute()), host, str(uid)])
+
+
+def keep_running(lease: Path, name: str, command: list[str]) -> None:
+    """Start a command that calls `watch` with this name, unless it runs, and wait until it does. Raise OSError."""
+    if _runs(lease, name):
+        return
+    nowhere = subprocess.DEVNULL
     child = subprocess.Popen(command, stdin=nowhere, stdout=nowhere, stderr=nowhere, start_new_session=True, cwd="/")
-    while not _runs(lease):
+    while not _runs(lease, name):
         if child.poll() is not None:
             raise OSError(f"the watchdog exited with status {child.returncode}: try {' '.join(command)}")
         time.sleep(0.02)  # a lock says nothing when another takes it
 
 
-def _runs(lease: Path) -> bool:
-    with _lock_of(lease) as lock:
+def _runs(lease: Path, name: str = NAME) -> bool:
+    with _lock_of(lease, name) as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
@@ -50,7 +59,12 @@ def _runs(lease: Path) -> bool:
 
 def main(lease: Path, host: str, uid: int) -> None:
     """`uid`: the user that guests run as."""
-    lock = _lock_of(lease)
+    watch(lease, NAME, lambda servers: _kill(servers, host, uid))
+
+
+def watch(lease: Path, name: str, kill: Callable[[set[bytes]], None]) -> None:
+    """Call `kill` with the IDs of the lease's servers while the lease has expired. Return when its file is deleted."""
+    lock = _lock_of(lease, name)
     fcntl.flock(lock, fcntl.LOCK_EX)
     with contextlib.suppress(OSError):  # a container may not let it
         Path("/proc/self/oom_score_adj").write_text("-1000")
@@ -64,7 +78,7 @@ def main(lease: Path, host: str, uid: int) -> None:
             servers = {uuid.encode() for promise in kept["promises"] for uuid in promise["servers"]}
             until = ends if kept["boot"] == boot else 0.0
         if servers and time.clock_gettime(time.CLOCK_BOOTTIME) >= until:
-            _kill(servers, host, uid)
+            kill(servers)
         time.sleep(LOOK_S)
 
 

@@ -111,6 +111,7 @@ _ONLY_FOR_CONTAINERS = (
     Operation.OCI_IMAGES,
     Operation.OCI_OPTIONS,
     Operation.CONTAINER_FILES,
+    Operation.CONTAINER_ROOT_VOLUMES,
     Operation.HOST_FILES,
     Operation.SHARED_VOLUMES,
     Operation.HOST_DEVICES,

@@ -115,7 +115,7 @@ def resolve_user(setup: Setup, read: Callable[[str, str], list[str]]) -> str:
 
 def choose_directory(setup: Setup) -> str:
     """Record in `setup` how the program gets to its working directory, and return the LXC configuration for that."""
-    mounted = [*(one.path for one in setup.volumes.values()), *(one.path for one in setup.shares)]
+    mounted = [*(one.path for one in setup.data_volumes.values()), *(one.path for one in setup.shares)]
     is_covered = oci.is_inside(setup.directory, [*setup.tmpfs, *(mounted if setup.follows_mounts else ())])
     setup.enters_directory = setup.directory != "/" and (is_covered or setup.is_own_directory)
     entry = f"workdir {PLACEHOLDER[1:]} tmpfs create=dir"

@@ -113,14 +113,19 @@ def _read(guest: Guest, traffic: dict[str, tuple[int, int]]) -> GuestCounters:
 
 def _mount_points(guest: Guest, script: int, setup: Setup) -> list[tuple[str, str, str | None]]:
     """Return the host's directory, the container's path and the attachment of the root disk and of each volume."""
-    found: list[tuple[str, str, str | None]] = [(f"/proc/{script}/root{helper.LXC_PATH}/rootfs", "/", None)]
-    for id, volume in setup.volumes.items():
+    found: list[tuple[str, str, str | None]] = [(root_of(script), "/", setup.root_volume or None)]
+    for id, volume in setup.data_volumes.items():
         with suppress(OSError, ValueError):  # The volume is being attached or detached.
             # Testing the lock would make a concurrent mount believe that the volume is already mounted.
             pid = int(_text(f"{guest.directory}/{volume_mount.lock_name(id)}"))
             if os.path.samefile(f"/proc/{pid}/cwd", guest.directory):
                 found.append((f"/proc/{pid}/root{volume_mount.MOUNTED}", volume.path, id))
     return found
+
+
+def root_of(script: int) -> str:
+    """Return the directory on which the start.sh with this process ID has mounted the root file system."""
+    return f"/proc/{script}/root{helper.LXC_PATH}/rootfs"
 
 
 def script_of(guest: Guest) -> int:

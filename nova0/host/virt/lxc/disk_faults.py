@@ -11,6 +11,7 @@ import fcntl
 import json
 import logging
 import os
+import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -32,6 +33,7 @@ DIRECTORY = Path(disk_server.WAITING)
 POLL_INTERVAL_S = 0.5
 MIN_FREE_BYTES = 64 << 20  # With less free space, a container that found none would be paused again at once.
 SHARED_GRACE_S = 5.0  # A killed container has this long to exit before a volume fails for its other containers too.
+STALL_S = 20.0  # The volumes of a killed container fail if one completes none of its requests for this long.
 FULL_HOST = "there is no space for its root disk"
 
 
@@ -40,6 +42,7 @@ class DiskFaults:
         self._driver, self._guests = driver, guests
         self._causes: dict[str, str] = {}  # These containers are paused here.
         self._watchers: dict[str, gevent.Greenlet] = {}
+        self._stall_watchers: dict[str, gevent.Greenlet] = {}
         self._failed: dict[str, list[str]] = {}  # These are the paths of each container's failed file systems.
 
     def adopt(self, guest: Guest) -> None:
@@ -48,7 +51,7 @@ class DiskFaults:
             self._pause(guest, _cause(guest) or FULL_HOST)
 
     def close(self) -> None:
-        gevent.killall(list(self._watchers.values()))
+        gevent.killall([*self._watchers.values(), *self._stall_watchers.values()])
 
     def check(self, guests: list[Guest]) -> None:
         """Pause the containers whose disks have begun to wait, and examine the file systems of the others."""
@@ -84,6 +87,31 @@ class DiskFaults:
         if self._causes.pop(guest.uuid, None):
             del self._watchers[guest.uuid]
             set_frozen(guest, False)
+
+    def abandon_if_stalled(self, guest: Guest) -> None:
+        """Watch the volumes of a killed container until it exits, and fail them if one of them hangs.
+
+        Ceph waits instead of reporting an error, so the disk server does not know that such a volume has a fault.
+        """
+        if guest.uuid not in self._stall_watchers and (sockets := sockets_of(guest)):
+            watcher = self._stall_watchers[guest.uuid] = gevent.spawn(self._watch_stalls, guest, sockets)
+            watcher.link(lambda _: self._stall_watchers.pop(guest.uuid))
+
+    def _watch_stalls(self, guest: Guest, sockets: list[str]) -> None:
+        progress: dict[str, tuple[int | None, float]] = {}  # Each volume has had this count since this time.
+        while guest.is_killed and not guest.off.wait(POLL_INTERVAL_S):
+            own = [one for one in sockets if all(user.is_killed for user in running_with(self._guests.values(), one))]
+            for socket in own:
+                count, now = volume_mount.completed_while_busy(socket), time.monotonic()
+                if count is None or socket not in progress or progress[socket][0] != count:
+                    progress[socket] = count, now
+            if any(time.monotonic() - progress[socket][1] > STALL_S for socket in own):
+                LOG.warning(
+                    "%s: a volume of guest %s hangs, so its unwritten data is lost", self._driver.host, guest.uuid
+                )
+                for socket in own:
+                    volume_mount.kill_daemons(socket)
+                return
 
     def reason(self, uuid: str) -> str:
         """Return why a container is paused here, or nothing."""

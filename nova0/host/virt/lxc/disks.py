@@ -22,7 +22,7 @@ from gevent.util import wrap_errors
 
 from nova0.disk_image import layout
 from nova0.host.disk import ownership
-from nova0.host.virt.lxc import overlay, root_disk, tar_filter
+from nova0.host.virt.lxc import overlay, root_disk, root_volume, tar_filter
 from nova0.host.virt.lxc.helper import LXC_PATH
 from nova0.host.virt.supervised import machine
 from nova0.host.virt.supervised.driver import GIB
@@ -55,14 +55,17 @@ def size_of(archive: Path, size_gb: int) -> int:
     return size_gb * GIB or GIB + 4 * archive.stat().st_size
 
 
-def unpack(archive: Path, disk: Path, size_gb: int, owner: int) -> list[str]:
+def unpack(archive: Path, disk: Path, size_gb: int, owner: int, *, for_volume: bool = False) -> list[str]:
     """Replace `disk` atomically with a file system that has the archive's files, and return notes about changed files.
 
-    `owner` is the first ID."""
+    `owner` is the first ID. With `for_volume`, only tar has the IDs from there, and the files get those from 0."""
     _require_tar(archive)
     free_space.require(_FILES, (disk, archive.stat().st_size))
-    with _new_file_system(disk, size := size_of(archive, size_gb), owner) as part, _unpacking(size):
-        extract = partial(_confined, _mount(part), owner, archive, "/dev/stdout", "--extract", ".")
+    size = size_of(archive, size_gb)
+    with _new_file_system(disk, size, 0 if for_volume else owner) as part, _unpacking(size):
+        mapped = shlex.join([*programs.python_module(root_volume.__name__), root_volume.FILE, str(part), str(owner)])
+        mount = mapped if for_volume else _mount(part)
+        extract = partial(_confined, mount, owner, archive, "/dev/stdout", "--extract", ".")
         *notes, _ = _above_reserve(part, extract).splitlines()
         offload(atomic_file.move, part, disk)
     return notes
@@ -155,6 +158,13 @@ def root_mount_command(disk: Path, owner: int, mode: str) -> str:
     )
 
 
+def volume_mount_command(directory: Path, first_id: int) -> str:
+    """Return a shell command that mounts the root volume of the container in a directory, with the given IDs."""
+    return shlex.join(
+        [*programs.python_module(root_volume.__name__), root_volume.VOLUME, str(directory), str(first_id)]
+    )
+
+
 def archive_bytes(disk: Path) -> int:
     """Estimate the size of the archive that `pack` writes."""
     sources = [disk] if disk.suffix == IMAGE_SUFFIX else filter(None, (disk, image_of(disk)))
@@ -180,9 +190,11 @@ def repack(source: Path, disk: Path, size_gb: int, owner: int) -> None:
         offload(archive.unlink, missing_ok=True)
 
 
-def read(disk: Path, owner: int, *paths: str) -> list[str]:
-    """Return the beginning of each text file, or an empty text for one that does not exist."""
-    mount = root_mount_command(disk, owner, "read")
+def read(disk: Path, owner: int, *paths: str, is_volume: bool = False) -> list[str]:
+    """Return the beginning of each text file, or an empty text for one that does not exist.
+
+    With `is_volume`, the files are on the root volume of the container in whose directory `disk` would be."""
+    mount = volume_mount_command(disk.parent, owner) if is_volume else root_mount_command(disk, owner, "read")
     return _confined(mount, owner, os.devnull, "/dev/stdout", "--read", *paths).split("\0")[:-1]
 
 

@@ -25,6 +25,7 @@ from msgspec.structs import replace
 from nova0.disk_image import layout
 from nova0.drivers.findings import Finding, Look
 from nova0.host.shares import devices, sources, usb
+from nova0.host.virt import qemu_watchdog
 from nova0.host.virt.driver import Found, GuestDisks, disk_name
 from nova0.host.virt.lxc import (
     application,
@@ -40,6 +41,7 @@ from nova0.host.virt.lxc import (
     out_of_memory,
     root_disk,
     start_scripts,
+    watchdog,
 )
 from nova0.host.virt.lxc import disks as files
 from nova0.host.virt.lxc.control import START_SCRIPT, ContainerControl
@@ -62,7 +64,7 @@ from nova0.objects.instance import Instance
 from nova0.objects.network.topology import Port
 from nova0.objects.share import USB
 from nova0.objects.states import PowerState
-from nova0.system import atomic_file
+from nova0.system import atomic_file, programs
 from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
@@ -99,6 +101,7 @@ class LxcDriver(ContainerControl):
             Operation.OCI_IMAGES,
             Operation.OCI_OPTIONS,
             Operation.CONTAINER_FILES,
+            Operation.CONTAINER_ROOT_VOLUMES,
             Operation.SHELVE,
             Operation.RESIZE,
             Operation.COLD_MIGRATION,
@@ -222,7 +225,11 @@ class LxcDriver(ContainerControl):
                     setup.volumes[one.attachment_id], path=earlier[one.attachment_id].path
                 )
         nests = config.nests(instance)  # Docker cannot store its own overlays on an overlay.
-        if not disk.exists():
+        if instance.root_volume:
+            setup.root_volume = next((one.attachment_id for one in instance.volumes if one.boot_index == 0), "")
+            if not setup.root_volume:
+                raise DriverError("the root volume is not attached: see `nova0 volume list`")
+        elif not disk.exists():
             archive, is_received = self.source_of_root(instance, disks)
             if instance.image and not is_received:
                 shares = not nests and (self._restricts_nesting or oci.is_oci(instance.image_properties))
@@ -242,8 +249,10 @@ class LxcDriver(ContainerControl):
                 process = oci.process(instance.image_properties, instance.user_data)
             except ValueError as error:
                 raise DriverError(str(error)) from None
-            if old.disk == disk.name and process.user not in ("", old.user):  # `set` can still go back at this point.
-                application.find_user(process.user, partial(files.read, disk, owner))
+            # A root volume is connected for this check only if the server's own settings name the user.
+            user = oci.settings_of(instance.user_data).user if setup.root_volume else process.user
+            if old.disk == disk.name and user not in ("", old.user):  # `set` can still go back at this point.
+                application.find_user(user, partial(files.read, disk, owner, is_volume=bool(old.root_volume)))
             text += application.configure(instance, process, setup, guest.directory)
             arguments = [process.restart, *process.command]
         setup.save(guest)
@@ -263,9 +272,8 @@ class LxcDriver(ContainerControl):
             setup = self.prepare_mounts(guest)
             devices.update(uuid, sources.device_numbers(setup.shares))
             if setup.is_application:
-                text = application.resolve_user(
-                    setup, partial(files.read, guest.directory / setup.disk, setup.first_id)
-                )
+                disk, is_volume = guest.directory / setup.disk, bool(setup.root_volume)
+                text = application.resolve_user(setup, partial(files.read, disk, setup.first_id, is_volume=is_volume))
                 text += application.choose_directory(setup)
                 atomic_file.write(guest.directory / application.USER_CONFIG, text, sync=False)
                 if setup != Setup.of(guest):
@@ -312,6 +320,15 @@ class LxcDriver(ContainerControl):
         ):
             with suppress(DriverError, ImageUnusable, NoSpace, OSError):  # `build` tries again, and reports the error.
                 self._images.prepare(image, file)
+
+    def create_root_volume(self, image: ImageRef, archive: Path, target: Path, size_gb: int) -> None:
+        with self.step(f"converting image {image.name} for a volume"):
+            for note in self._images.create_volume_disk(image, archive, target, size_gb):
+                LOG.warning("%s: in image %s, %s", self.host, image.id, note)
+
+    def keep_watchdog(self, lease: Path) -> None:
+        command = [*programs.python_module(watchdog.__name__), str(lease.absolute()), str(self.directory)]
+        qemu_watchdog.keep_running(lease, watchdog.NAME, command)
 
     def drop_disk(self, uuid: str, disk: str) -> None:
         super().drop_disk(uuid, disk)
@@ -455,6 +472,7 @@ class LxcDriver(ContainerControl):
 
     def kill(self, guest: Guest) -> None:
         self.disk_faults.abandon(guest)
+        self.disk_faults.abandon_if_stalled(guest)
         self._lxc("stop", guest, "--kill")
 
     def set_paused(self, guest: Guest, is_paused: bool) -> None:
@@ -522,6 +540,8 @@ class LxcDriver(ContainerControl):
 
     def stopped(self, guest: Guest) -> None:
         """Delete the veth pairs that the kernel would delete only later, and take back the shared devices."""
+        with suppress(OSError):  # The end must not count as the container's own shutdown, or as its failure.
+            guest.is_killed |= (guest.directory / monitor.STOPPING).read_bytes() == watchdog.FENCED
         self.disk_faults.abandon(guest)
         self.start_holds.release(guest, PAUSED)
         devices.update(guest.uuid, {})

@@ -42,9 +42,8 @@ def command(driver: ContainerControl, guest: Guest, start: Start) -> tuple[list[
 
 def find_user(driver: ContainerControl, guest: Guest, user: str) -> application.User:
     """Look up USER[:GROUP] on the container's root disk. Raise DriverError."""
-    return application.find_user(
-        user, partial(files.read, start_scripts.root_disk_of(guest), driver.first_id_of(guest))
-    )
+    disk, is_volume = start_scripts.root_disk_of(guest), bool(Setup.of(guest).root_volume)
+    return application.find_user(user, partial(files.read, disk, driver.first_id_of(guest), is_volume=is_volume))
 
 
 def has_file(driver: ContainerControl, guest: Guest, path: str) -> bool:

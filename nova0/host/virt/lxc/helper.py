@@ -63,7 +63,8 @@ def _start(container: Container, setup: Setup) -> None:
 
 def mount_files(container: Container, setup: Setup) -> None:
     """Mount the volumes, the shared directories and each tmpfs."""
-    work = [(one["path"], partial(_mount_volume, container, setup, id)) for id, one in setup["volumes"].items()]
+    volumes = {id: one for id, one in setup["volumes"].items() if id != setup.get("root_volume")}
+    work = [(one["path"], partial(_mount_volume, container, setup, id)) for id, one in volumes.items()]
     directories = [one for one in setup["shares"] if one["kind"] in ("directory", "file")]
     work += [(one["path"], partial(_mount_directory, container, one)) for one in directories]
     work += [(path, partial(application_files.mount_tmpfs, container, setup, path)) for path in setup.get("tmpfs", ())]

@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 
 from nova0.host.guests.locks import Locks
-from nova0.host.virt.lxc import disks
+from nova0.host.virt.lxc import disks, overlay
 from nova0.objects import oci
 from nova0.objects.errors import DriverError
 from nova0.objects.image import SHARE_FILES_PROPERTY, ImageRef
@@ -64,6 +64,18 @@ class ImageCache:
                 disks.repack(shared.file(self.directory), disk, size_gb, owner)
                 return shared.notes
         return disks.unpack(archive, disk, size_gb, owner)
+
+    def create_volume_disk(self, image: ImageRef, archive: Path, disk: Path, size_gb: int) -> list[str]:
+        """Create the contents of a root volume, and return notes about the files that differ from the archive."""
+        if not has_layers(image):
+            return disks.unpack(archive, disk, size_gb, overlay.IMAGE_OWNER, for_volume=True)
+        shared, merged = self._unpacked(image, archive, disks.size_of(archive, size_gb)), disk.with_suffix(".tar")
+        try:
+            disks.pack(shared.file(self.directory), merged, overlay.IMAGE_OWNER)
+            disks.unpack(merged, disk, size_gb, overlay.IMAGE_OWNER, for_volume=True)
+        finally:
+            offload(merged.unlink, missing_ok=True)
+        return shared.notes
 
     def _unpacked(self, image: ImageRef, archive: Path, size: int) -> disks.SharedImage:
         # The same bytes can also be registered as a plain archive.

@@ -47,6 +47,7 @@ class Setup(msgspec.Struct, kw_only=True):
     first_id: int = 0
     disk: str = ""
     volumes: dict[str, VolumeMount] = {}  # The keys are attachment IDs.
+    root_volume: str = ""  # This key of `volumes` has the root file system. The file `disk` then does not exist.
     shares: list[Share] = []
     # The last start has served these parts of each share through bindfs. None means that an earlier release started it.
     bindfs: dict[str, list[FileSystem]] | None = None
@@ -71,6 +72,11 @@ class Setup(msgspec.Struct, kw_only=True):
     def is_application(self) -> bool:
         return bool(self.files)
 
+    @property
+    def data_volumes(self) -> dict[str, VolumeMount]:
+        """Return the volumes other than the root volume."""
+        return {id: one for id, one in self.volumes.items() if id != self.root_volume}
+
     @classmethod
     def of(cls, guest: Guest) -> Setup:
         try:
@@ -85,7 +91,7 @@ class Setup(msgspec.Struct, kw_only=True):
             raise DriverError(f"two volumes or shares would be mounted on {repeated[0]}: choose another path")
         command = shlex.join([*programs.python_module(helper.__name__), str(guest.directory), "start"])
         offload(atomic_file.write, guest.directory / helper.SETUP, msgspec.json.encode(self))
-        if self.volumes or self.shares or self.is_application:
+        if self.data_volumes or self.shares or self.is_application:
             offload(atomic_file.write, guest.directory / "hook", f"exec {command}\n")
         else:
             (guest.directory / "hook").unlink(missing_ok=True)

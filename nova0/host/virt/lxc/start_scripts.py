@@ -11,13 +11,16 @@ from nova0.host.virt.lxc.control import DIRECTORIES_CONFIG, START_SCRIPT
 from nova0.host.virt.lxc.setup import Setup
 from nova0.host.virt.supervised.driver import Guest
 from nova0.system import atomic_file, programs
+from nova0.system.container_ids import COMMON_ID
 
 
 def write(guest: Guest, setup: Setup, first_id: int) -> None:
     """Update the scripts before each start, because a restored snapshot may have changed the layout of the disk."""
-    has_overlay = bool(files.image_of(disk := root_disk_of(guest)))
-    mode = "common" if setup.bindfs and has_overlay else "write"
-    mount = files.root_mount_command(disk, first_id, mode)
+    if setup.root_volume:  # Like an overlay, the mount has the IDs with which the container runs.
+        has_overlay, mount = True, files.volume_mount_command(guest.directory, COMMON_ID if setup.bindfs else first_id)
+    else:
+        has_overlay = bool(files.image_of(disk := root_disk_of(guest)))
+        mount = files.root_mount_command(disk, first_id, "common" if setup.bindfs and has_overlay else "write")
     stop = f"exec {shlex.join(programs.python_module(out_of_memory.__name__))}\n"
     launcher = directories.launcher(setup, has_overlay=has_overlay)
     plain = (guest.directory / "config").read_text()

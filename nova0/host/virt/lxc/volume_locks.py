@@ -34,6 +34,13 @@ def take(key: str, which: int, *, waits: bool = True) -> int | None:
     return file
 
 
+def wait_for(key: str, which: int) -> int:
+    """Return a descriptor that holds a lock, as soon as the lock is free."""
+    file = take(key, which)
+    assert file is not None
+    return file
+
+
 def is_taken(key: str, which: int) -> bool:
     with open(FILE, "rb") as file:
         found = fcntl.fcntl(file, fcntl.F_OFD_GETLK, _range(key, which, fcntl.F_WRLCK))

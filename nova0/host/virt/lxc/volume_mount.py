@@ -32,6 +32,8 @@ DISK, MOUNTED, MAPPED = (f"{mounts.SCRATCH}/{name}" for name in ("disk", "mounte
 BLANK_BYTES = 4 << 20  # A volume counts as new if it begins with this many zeros.
 POLL_INTERVAL_S, RELEASE_TIMEOUT_S = 0.02, 20.0
 OWNER = "volume"  # The files in which a volume's disk server reports a wait are named OWNER.KEY.ERROR.
+OPTIONS = "nodev,errors=remount-ro,noinit_itable"
+_DEVICE_PREFIX = "nova0-volume-"
 _EXPORT = "shared-file"  # The daemons of earlier releases have another name for their export.
 _MAGIC, _STORED_OPTIONS = slice(0x438, 0x43A), slice(0x600, 0x640)  # These are fields of the ext4 superblock.
 # e2fsck must neither create a missing lost+found nor count that as damage.
@@ -85,8 +87,8 @@ def mount(container: Container, attachment_id: str, setup: dict[str, Any]) -> No
 
 def _mount_file_system(key: str, volume: dict[str, Any], setup: dict[str, Any]) -> None:
     """Mount the volume on MOUNTED, through the loop device that it has or else through a new one."""
-    options = "nodev,errors=remount-ro,noinit_itable," + ("ro,noload" if volume["read_only"] else "rw")
-    device = _find_or_serve(key, volume, setup)
+    options = f"{OPTIONS},{'ro,noload' if volume['read_only'] else 'rw'}"
+    device = find_or_serve(key, volume, setup)
     try:
         os.mkdir(MOUNTED)
         run("mount", "-t", "ext4", "-o", options, loop_devices.path_of(device), MOUNTED)
@@ -94,9 +96,9 @@ def _mount_file_system(key: str, volume: dict[str, Any], setup: dict[str, Any]) 
         os.close(device)
 
 
-def _find_or_serve(key: str, volume: dict[str, Any], setup: dict[str, Any]) -> int:
+def find_or_serve(key: str, volume: dict[str, Any], setup: dict[str, Any], *, may_format: bool = True) -> int:
     """Return a descriptor of the volume's only loop device. A second one would destroy the file system."""
-    name, deadline = f"nova0-volume-{key}", time.monotonic() + RELEASE_TIMEOUT_S
+    name, deadline = _DEVICE_PREFIX + key, time.monotonic() + RELEASE_TIMEOUT_S
     while (server := volume_locks.take(key, SERVER, waits=False)) is None:
         for device in (one.descriptor for one in loop_devices.in_use() if one.name == name):
             if _has_errors(device) and not volume["read_only"]:
@@ -113,7 +115,7 @@ def _find_or_serve(key: str, volume: dict[str, Any], setup: dict[str, Any]) -> i
         # The last process of a namespace unmounts its file systems as it exits. If that were the daemon, it would wait
         # forever for a flush that only it can answer.
         mounts.unshare(mounts.NEW_MOUNTS)
-        _check(volume["read_only"], setup)
+        _check(volume["read_only"], setup, may_format=may_format)
         return disk_server.attach(DISK, OWNER, key, read_only=volume["read_only"], name=name, keep=server)
     finally:
         os.close(server)
@@ -133,6 +135,17 @@ def _has_errors(device: int) -> bool:
     with suppress(FileNotFoundError), open(f"/sys/fs/ext4/{name}/errors_count") as file:
         return int(file.read()) > 0
     return False
+
+
+def completed_while_busy(socket: str) -> int | None:
+    """Return the number of requests that a volume's loop device has completed, or None if it has no pending request."""
+    name = _DEVICE_PREFIX + volume_locks.key_of(socket)
+    for device in (loop_devices.path_of(one.descriptor) for one in loop_devices.in_use() if one.name == name):
+        with suppress(OSError):
+            numbers = list(map(int, _read(f"/sys/block/{os.path.basename(device)}/stat").split()))
+            reads, writes, pending = numbers[0], numbers[4], numbers[8]
+            return reads + writes if pending else None
+    return None
 
 
 def _mount_in(container: Container, volume: dict[str, Any], *, is_application: bool) -> None:
@@ -184,13 +197,15 @@ def _export(volume: dict[str, Any]) -> None:
     )
 
 
-def _check(read_only: bool, setup: dict[str, Any]) -> None:
+def _check(read_only: bool, setup: dict[str, Any], *, may_format: bool = True) -> None:
     """Format a new volume, or verify and grow its file system, all without privileges."""
     os.chown(DISK, user := setup["first_id"] + MAX_ID, user)
     with open(config := f"{mounts.SCRATCH}/e2fsck.conf", "w") as file:
         file.write(_E2FSCK_CONFIG)
     environment = os.environ | {"E2FSCK_CONFIG": config}
     unprivileged = partial(run, user=user, group=user, extra_groups=[], cwd="/", env=environment)
+    if not may_format and _head()[_MAGIC] != b"\x53\xef":
+        raise OSError("it has no ext4 file system, or has a partition table: rebuild the server from a container image")
     if _head() == bytes(BLANK_BYTES) and not read_only:
         features = f"root_owner={setup['uid']}:{setup['gid']},lazy_itable_init=1,lazy_journal_init=1,nodiscard"
         os.makedirs(f"{mounts.SCRATCH}/contents/{volume_files.STAGING if setup['files'] else ''}")
@@ -253,6 +268,13 @@ def daemons_of(socket: str, export: str = "") -> Iterator[int]:
             words = _read(f"/proc/{pid}/cmdline").split("\0") if os.stat(f"/proc/{pid}").st_uid == 0 else []
             if f"{DISK}.pid" in words and all(text in "\0".join(words) for text in (json.dumps(socket), export)):
                 yield int(pid)
+
+
+def kill_daemons(socket: str) -> None:
+    """Kill the storage daemons of a connector without waiting. The volume then stays as it would after a power cut."""
+    for pid in daemons_of(socket):
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
 
 
 def stop_daemons(socket: str, number: int) -> None:

@@ -16,7 +16,7 @@ import msgspec
 from oslo_config import cfg
 
 from nova0.config import CONF, declare
-from nova0.host.virt.lxc import volume_mount
+from nova0.host.virt.lxc import counters, volume_mount
 from nova0.host.virt.lxc.control import ContainerControl
 from nova0.host.virt.lxc.setup import Setup, VolumeMount
 from nova0.host.virt.supervised import machine
@@ -45,15 +45,17 @@ def mount_of(volume: AttachedVolume, socket: VolumeSource) -> VolumeMount:
     """Describe a volume for the helper. Raise DriverError if a container cannot have it."""
     if not CONF.container_volumes:
         raise DriverError("volumes for containers are disabled on this host (container_volumes)")
-    if volume.multiattach or volume.boot_index == 0:
-        raise DriverError("a container supports neither multiattach volumes nor a root disk on a volume")
+    if volume.multiattach:
+        raise DriverError("a container does not support multiattach volumes")
+    if volume.boot_index == 0 and (volume.read_only or volume.mounts_read_only or volume.mount_id):
+        raise DriverError("the root volume of a container can be neither read-only nor shared")
     if shutil.which(storage_daemon.PROGRAM) is None:
         raise DriverError(f"volumes need {storage_daemon.PROGRAM}: {install_hint(storage_daemon.PACKAGE)}")
     limits = {
         f"{'iops' if 'iops' in name else 'bps'}-{name.partition('_')[0]}": rate
         for name, rate in msgspec.structs.asdict(volume.limits).items()
     }
-    path = volume.path or f"/mnt/{volume.device}"
+    path = "/" if volume.boot_index == 0 else volume.path or f"/mnt/{volume.device}"
     options = {"copies_files": volume.copies_files, "mounts_read_only": volume.mounts_read_only}
     return VolumeMount(str(socket), path, volume.read_only, CONF.volume_reconnect_delay_s, limits, **options)
 
@@ -66,10 +68,15 @@ def flush(driver: ContainerControl, guest: Guest) -> None:
 
 def flush_running(driver: ContainerControl, guest: Guest) -> None:
     """Implement `flush` for a caller that is inside `if_running`."""
-    for id in Setup.of(guest).volumes:
-        if pid := _mounted_by(guest, id):
-            sync = partial(machine.run, "sync", "--file-system", f"/proc/{pid}/root{volume_mount.MOUNTED}")
-            driver.disk_faults.run_unless_waiting(guest, sync)
+    setup = Setup.of(guest)
+    paths = [f"/proc/{pid}/root{volume_mount.MOUNTED}" for id in setup.data_volumes if (pid := _mounted_by(guest, id))]
+    if setup.root_volume:
+        try:
+            paths.append(counters.root_of(counters.script_of(guest)))
+        except LookupError:
+            raise DriverError("the container is between two starts: try again") from None
+    for path in paths:
+        driver.disk_faults.run_unless_waiting(guest, partial(machine.run, "sync", "--file-system", path))
 
 
 def flush_neighbors(driver: ContainerControl, guest: Guest) -> None:
@@ -104,6 +111,8 @@ class ContainerVolumes(GuestVolumes):
 
     def attach(self, uuid: str, volume: AttachedVolume, source: VolumeSource) -> None:
         guest = self._driver.guest(uuid)
+        if volume.boot_index == 0:  # The root volume is a part of the container's definition.
+            return
         with self._driver.step(f"attaching volume {volume.volume_id}"):
             setup = Setup.of(guest)
             setup.first_id = self._driver.first_id_of(guest)
@@ -116,6 +125,8 @@ class ContainerVolumes(GuestVolumes):
         setup = Setup.of(guest)
         if attachment_id not in setup.volumes:
             return
+        if attachment_id == setup.root_volume and guest.monitor:
+            raise DriverError(f"{self._driver.host}: the root volume of a running container cannot be detached")
 
         def unmount() -> None:
             if pid := _mounted_by(guest, attachment_id):
@@ -140,9 +151,7 @@ class ContainerVolumes(GuestVolumes):
         guest = self._driver.guest(uuid)
         for socket in (one.socket for one in Setup.of(guest).volumes.values()):
             if all(one is guest for one in self._driver.running_with(socket)):
-                for pid in volume_mount.daemons_of(socket):
-                    with suppress(ProcessLookupError):
-                        os.kill(pid, signal.SIGKILL)
+                volume_mount.kill_daemons(socket)
 
     def mirrors(self) -> Mirrors:
         raise NotSupported(f"{self._driver.host}: the volume of a running container cannot be moved: stop it first")
