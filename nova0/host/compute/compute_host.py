@@ -298,7 +298,13 @@ class ComputeHost:
         drivers = [one.driver(machine) for one in backends(self.host, entries, self.driver.simulated)]
         records = volume_records.Records(s.state_dir, lasting=any(one.name != "fake" for one in drivers))
         self.volumes = Volumes(
-            machine, drivers, records, self.images.fetch, lambda: self.tell(self.resources.report), self.bus.tasks
+            machine,
+            drivers,
+            records,
+            self.images.fetch,
+            lambda: self.tell(self.resources.report),
+            self.bus.tasks,
+            convert_root=self.driver.create_root_volume,
         )
         self.volumes.open()
         self.connectors = Connectors(machine)

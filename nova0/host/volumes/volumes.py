@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from nova0.host.disk.incoming import IncomingDisk
 from nova0.host.guests.locks import Locks
+from nova0.host.volumes import container_roots
 from nova0.host.volumes.driver import CAPTURE_SNAPSHOT, GIB, Check, Image, Machine, VolumeDriver
 from nova0.host.volumes.encryption import container
 from nova0.host.volumes.offered import Offered, streamed
@@ -54,8 +55,9 @@ class Volumes:
         fetch: Fetch,
         changed: Callable[[], None],
         tasks: Tasks | None = None,
+        convert_root: container_roots.Converter | None = None,
     ) -> None:
-        self._tasks = tasks or Tasks()
+        self._tasks, self._convert_root = tasks or Tasks(), convert_root
         self.machine, self.records, self._fetch, self._changed = machine, records, fetch, changed
         self.drivers = {driver.backend: driver for driver in drivers}
         self._unopened = dict.fromkeys(self.drivers, "")  # -> why
@@ -385,16 +387,22 @@ class Volumes:
         for path in (self.machine.state_dir / COPIES).glob(f"{volume_id}.{copy_id}.*"):
             offload(atomic_file.remove, path)
 
+    @contextlib.contextmanager
     def _content(
         self, volume: Volume, image: ImageRef | None, key: VolumeKey | None, check: Check
-    ) -> contextlib.AbstractContextManager[Image | None]:
+    ) -> Iterator[Image | None]:
         """What its driver is to write."""
         if volume.encrypted != (key is not None):
             raise VolumeError("a key is required for an encrypted volume, and not allowed for an unencrypted one")
-        clear = self._image(image, check) if image else None
-        if key is None:
-            return contextlib.nullcontext(clear)
-        return container.of(volume, key, clear, self._copy(volume.id, CONTAINER), self.machine.owner, check)
+        given, owner = self._image(image, check) if image else None, self.machine.owner
+        scratch = self._copy(volume.id, CONTAINER)
+        with (
+            container_roots.as_disk(given, volume, scratch.with_suffix(".root"), owner, self._convert_root) as clear,
+            container.of(volume, key, clear, scratch, owner, check)
+            if key
+            else contextlib.nullcontext(clear) as content,
+        ):
+            yield content
 
     def _image(self, image: ImageRef, check: Check) -> Image:
         return Image(image, lambda: self._fetch(image, lambda percent: check()))
