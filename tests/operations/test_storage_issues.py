@@ -7,6 +7,7 @@ from nova0.host.compute import self_fence
 from nova0.host.virt import capabilities
 from nova0.host.virt.lxc.driver import LxcDriver
 from nova0.host.volumes.volumes import Volumes
+from nova0.objects.capabilities import Operation
 from tests.operations.test_server_volumes import attach
 from tests.operations.world import HOSTS
 
@@ -53,5 +54,7 @@ def test_a_container_is_not_advised_to_move_to_shared_storage(world, monkeypatch
     assert "shared_storage_path" in reported().remedy
     container = capabilities.of(LxcDriver)
     monkeypatch.setattr(self_fence.capabilities, "of", lambda kind: container)
+    assert reported().remedy == "create it again with its root disk on a volume"
+    container = replace(container, operations=(Operation.EVACUATE, Operation.BACKUP))
     assert reported().what.endswith("because the lxc driver does not support that")
     assert f"`nova0 backup-plan add {server}`" in reported().remedy and "shared_storage" not in reported().remedy

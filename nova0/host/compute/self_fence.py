@@ -19,7 +19,7 @@ from nova0.host.guests.lease import is_evacuated_automatically
 from nova0.host.virt import capabilities
 from nova0.mesh.bus import Bus
 from nova0.mesh.errors import MeshError
-from nova0.objects.capabilities import MOUNT, NO_VOLUMES, Operation
+from nova0.objects.capabilities import Operation
 from nova0.objects.errors import NotSupported
 from nova0.objects.fields import one_line
 from nova0.objects.host import MOST_SELF_FENCED, SelfFence, Trouble
@@ -103,7 +103,7 @@ class SelfFencing:
         cause = "its disk is on local storage"
         if Operation.EVACUATE in driver.operations and Operation.SHARED_STORAGE in driver.operations:
             remedy = "migrate it to a host with shared_storage_path"
-        elif Operation.EVACUATE in driver.operations and driver.volume_kind not in (MOUNT, NO_VOLUMES):
+        elif Operation.EVACUATE in driver.operations and driver.boots_from_volumes:
             remedy = "create it again with its root disk on a volume"
         else:
             cause = driver.refusal("that")
