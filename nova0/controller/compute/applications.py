@@ -33,9 +33,9 @@ def reference_of(row: InstanceRow, given: str = "") -> Reference:
 
 
 def mount_points(row: InstanceRow) -> list[str]:
-    """Return the paths of a container's volumes and shares."""
-    mounts = [one.path or f"/mnt/{one.device}" for one in attachments.of_server(row.uuid) if one.status != "detaching"]
-    return mounts + [one.path for one in row.spec.shares]
+    """Return the paths of a container's shares and volumes, without its root volume."""
+    volumes = (one for one in attachments.of_server(row.uuid) if one.status != "detaching" and one.boot_index != 0)
+    return [one.path or f"/mnt/{one.device}" for one in volumes] + [one.path for one in row.spec.shares]
 
 
 def unmounted_volumes(row: InstanceRow) -> list[str]:

@@ -54,6 +54,12 @@ def drivers_of(host: str | None) -> tuple[Capabilities, ...]:
         return ()
 
 
+def hosts_with(operation: Operation) -> set[str]:
+    """Return the hosts that have a driver with this operation."""
+    hosts = (row.host for row in HostRow.select(HostRow.host))
+    return {host for host in hosts if any(operation in one.operations for one in drivers_of(host))}
+
+
 def mirrors_volumes(row: InstanceRow) -> bool:
     """Return whether the server's volumes can be migrated or swapped while it runs."""
     return (driver := driver_of(row)) is None or driver.mirrors_volumes

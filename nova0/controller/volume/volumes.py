@@ -11,10 +11,12 @@ from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, Conflict, NotFound
 from nova0.controller.hosts import zones
 from nova0.controller.image import boot_image
+from nova0.controller.servers import driver_support
 from nova0.controller.volume import attachments, messages, quotas, snapshots, types, work
 from nova0.controller.volume.encryption import keys
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 from nova0.disk_image.layout import ROOT_TAR
+from nova0.objects.capabilities import CONTAINER, Operation
 
 RETAINED = "retained"  # The volume was deleted through EC2, and exists only because its snapshots are stored with it.
 DELETABLE = ("available", "error", "error_restoring", "error_extending", "error_managing", RETAINED)
@@ -101,15 +103,20 @@ def _inherit(row: VolumeRow, source: VolumeRow | VolumeSnapshotRow, volume: Volu
     row.bootable, row.image_properties = source.bootable, source.image_properties
 
 
-def usable_image(image_id: str, size_gb: int, context: RequestContext) -> ImageRow:
-    """One that the caller may use, and that fits a volume of that size."""
+def usable_image(image_id: str, size_gb: int, context: RequestContext, host: str | None = None) -> ImageRow:
+    """Return an image that the caller may use and that fits a volume of that size. `host` is the volume's host."""
     image = boot_image.find(image_id, context)
     if image is None:
         raise BadRequest(f"Invalid image identifier or unable to access requested image: {image_id}.")
     if image.status != "active":
         raise BadRequest(f"Invalid input received: Image {image_id} is not active.")
     if image.disk_format == ROOT_TAR:
-        raise BadRequest(f"Invalid input received: Image {image_id} is for containers, and cannot become a volume.")
+        able = driver_support.hosts_with(Operation.CONTAINER_ROOT_VOLUMES)
+        if not able or host not in (None, *able):
+            raise BadRequest(
+                f"Invalid input received: Image {image_id} is for containers, so the volume's host must have the lxc "
+                "driver of a current release. Ask an administrator to add that driver or to upgrade the host."
+            )
     needed = max(math.ceil(boot_image.disk_bytes(image_id) / 2**30), image.min_disk)
     if size_gb < needed:
         raise BadRequest(f"Invalid input received: Image {image_id} needs a volume of {needed}GB, not {size_gb}GB.")
@@ -120,6 +127,8 @@ def image_properties(image: ImageRow) -> dict[str, str]:
     """The `volume_image_metadata` of a volume that is made of it."""
     own = {name: value for name, value in image.properties.items() if not name.startswith(_NOT_INHERITED)}
     own |= {name: getattr(image, name) for name in ("checksum", "container_format", "disk_format", "size")}
+    if image.disk_format == ROOT_TAR:
+        own.setdefault("hw_vm_mode", CONTAINER)
     own |= {"image_id": image.id, "image_name": image.name, "min_disk": image.min_disk, "min_ram": image.min_ram}
     return {name: str(value) for name, value in own.items() if value is not None}
 
@@ -127,7 +136,7 @@ def image_properties(image: ImageRow) -> dict[str, str]:
 def reimage(row: VolumeRow, image_id: str, context: RequestContext) -> OperationRow:
     """It is `downloading` until it has that image's bytes. Its status is the caller's to check."""
     work.refuse_if_lun(row, "reimaging")
-    image = usable_image(image_id, row.size_gb, context)
+    image = usable_image(image_id, row.size_gb, context, row.host)
     work.refuse_while_migrated(row)
     work.refuse_while_copied(row)
     work.refuse_if_read_only(row)

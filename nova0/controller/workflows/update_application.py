@@ -309,7 +309,8 @@ class UpdateApplication(Workflow[UpdateState]):
         image = boot_image.ref(self.state.image_id, context)
         if not oci.is_oci(image.properties):
             raise BadRequest(f"{image.name} is not an OCI image. Use a rebuild.")
-        if image.id == server.image_id or oci.is_same_version(server.spec.image_properties, image.properties):
+        current_id = server.spec.image_properties.get("image_id") if server.spec.root_volume else server.image_id
+        if image.id == current_id or oci.is_same_version(server.spec.image_properties, image.properties):
             return True
         Rebuild.accept(server, context, RebuildOptions(image_id=image.id))
         check_image(server, image.properties, self.state.options)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from nova0.controller.scheduler.class_loader import built_in, load
 from nova0.controller.scheduler.drivers.filter_scheduler import FILTERS
@@ -11,6 +12,7 @@ from nova0.controller.scheduler.network_needs import Needs
 from nova0.objects.capabilities import Capabilities
 from nova0.objects.devices import BIOS, UEFI, GuestDevices
 from nova0.objects.host import Carries, Hardware
+from nova0.objects.instance import RootVolume
 from tests.unit.scheduler.made import flavor, host, image, request, taken
 
 pytestmark = pytest.mark.quick
@@ -28,6 +30,8 @@ def caps(name, want):
 
 
 WITH_UEFI = request(devices=GuestDevices(firmware="uefi"))
+OLD_LXC = Capabilities(vm_mode="exe", volume_kind="mount")
+ON_ROOT_VOLUME = replace(request(), image=None, root_volume=RootVolume(properties={"hw_vm_mode": "exe"}))
 ONLY_PC = Hardware(devices=(BIOS,), machine_types={"pc": "pc-i440fx-7.2"})
 TABLE = [
     # filter, host, request, passes
@@ -50,6 +54,9 @@ TABLE = [
     ("DriverFilter", host(drivers=(Capabilities(vm_mode="exe"),)), request(), False),
     ("DriverFilter", host(drivers=(Capabilities(),)), request(has_volumes=True), False),
     ("DriverFilter", host(drivers=(Capabilities(volume_kind="socket"),)), request(has_volumes=True), True),
+    ("DriverFilter", host(), ON_ROOT_VOLUME, False),
+    ("DriverFilter", host(drivers=(OLD_LXC,)), ON_ROOT_VOLUME, False),
+    ("DriverFilter", host(drivers=(replace(OLD_LXC, operations=("container_root_volumes",)),)), ON_ROOT_VOLUME, True),
     ("DriverFilter", host(drivers=(Capabilities(port_kind="external"),)), ON_LAB, True),
     ("ComputeFilter", host(enabled=False), request(), False),
     ("ComputeFilter", host(alive=False), request(), False),

@@ -83,7 +83,8 @@ def _root_volume(row: InstanceRow, context: RequestContext, image: ImageRef, rei
             )
         return row.spec.root_volume
     volume = _root_to_overwrite(row.uuid)
-    return life.root_with(volumes.image_properties(volumes.usable_image(image.id, volume.size_gb, context)), context)
+    usable = volumes.usable_image(image.id, volume.size_gb, context, volume.host)
+    return life.root_with(volumes.image_properties(usable), context)
 
 
 class RebuildState(ReplacementState):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from nova0.controller.scheduler.filter import Filter
 from nova0.controller.scheduler.hosts.host_view import HostView
 from nova0.controller.scheduler.request import Request
-from nova0.objects.capabilities import EXTERNAL, MOUNT, NO_VOLUMES, mode_name, serving
+from nova0.objects.capabilities import CONTAINER, EXTERNAL, MOUNT, NO_VOLUMES, mode_name, serving
 from nova0.objects.nodes import CLASS_PREFIX
 from nova0.objects.share import on_hosts
 
@@ -35,6 +35,8 @@ class DriverFilter(Filter):
         if not host.state.drivers:  # Release 0.1.0 reports no capabilities.
             if request.shares_volumes:
                 return 0, f"{host.host} needs an upgrade for shared volumes"
+            if request.root_volume and request.driver_needs.vm_mode == CONTAINER:
+                return 0, f"{host.host} needs an upgrade for containers with a root volume"
             if request.shares:
                 return 0, f"{host.host} needs an upgrade for the share {request.shares[0].name}"
             return 0, f"{host.host} needs an upgrade to receive snapshots" if request.has_snapshots else ""
@@ -47,8 +49,8 @@ class DriverFilter(Filter):
             missing.append(f"{needs.disk_format} images (convert the image to {' or '.join(driver.formats)})")
         if needs.volumes and driver.volume_kind == NO_VOLUMES:
             missing.append("volumes")
-        if not needs.disk_format and driver.volume_kind == MOUNT:
-            missing.append("a root disk on a volume")
+        if not needs.disk_format and driver.volume_kind == MOUNT and not driver.boots_from_volumes:
+            missing.append("a root disk on a volume (upgrade nova0 on that host)")
         if driver.port_kind == EXTERNAL and "vxlan" in request.needs.kernel:
             missing.append("tenant networks (use a provider network)")
         if driver.port_kind == EXTERNAL and request.metadata_options.has_profile:

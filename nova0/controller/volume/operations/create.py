@@ -10,11 +10,14 @@ from msgspec import field
 from nova0.controller.conductor.base import Done, Failed, RetryAfter
 from nova0.controller.hosts import zones
 from nova0.controller.image import catalogue
+from nova0.controller.servers import driver_support
 from nova0.controller.volume import attachments, types, work
 from nova0.controller.volume.encryption import keys, wrapping
 from nova0.controller.volume.operations.base import VolumeOperation, VolumeState
 from nova0.controller.volume.scheduler import pool_selection, server_host
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
+from nova0.disk_image.layout import ROOT_TAR
+from nova0.objects.capabilities import Operation
 from nova0.objects.image import ImageRef
 from nova0.objects.volume import Source
 from nova0.rpcapi.volume import VolumeAPI
@@ -46,7 +49,8 @@ class Create(VolumeOperation[CreateState]):
             if row.key_id and wrapped:
                 keys.fill(row.key_id, wrapped)
             is_alive, preferred = self.context.liveness.is_alive, server_host.preferred(row)
-            host, backend = pool_selection.choose(row, is_alive, self.state.hints, preferred_host=preferred)
+            also = _conditions_of(self.state.from_image)
+            host, backend = pool_selection.choose(row, is_alive, self.state.hints, also, preferred)
             status = "downloading" if self.state.from_image and row.status == "creating" else row.status
             work.change(row, host=host, backend=backend, zone=row.zone or zones.zone_of(host), status=status)
 
@@ -58,6 +62,15 @@ class Create(VolumeOperation[CreateState]):
         return self.call_step(
             lambda: self.finish(attachments.resting_status(self.uuid)), VolumeAPI.create, source, image, key
         )
+
+
+def _conditions_of(image_id: str | None) -> list[pool_selection.Condition]:
+    """Return the conditions for a pool that is to get an image. Only some hosts can convert a container image."""
+    if not image_id or (image := catalogue.ref(image_id)) is None or image.disk_format != ROOT_TAR:
+        return []
+    able = driver_support.hosts_with(Operation.CONTAINER_ROOT_VOLUMES)
+    why = "none is on a host with the lxc driver of a current release, which a container image needs"
+    return [(lambda view: view.host in able, why)]
 
 
 def _source(row: VolumeRow) -> Source | None:

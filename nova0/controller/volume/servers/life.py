@@ -16,6 +16,7 @@ from nova0.controller.servers import block_devices, preconditions
 from nova0.controller.volume import attachments, snapshots, volumes, work
 from nova0.controller.volume.servers import mappings, sharing
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow, VolumeSnapshotRow
+from nova0.disk_image.layout import ROOT_TAR
 from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef
 from nova0.objects.instance import TRUE_WORDS, RootVolume
@@ -32,7 +33,8 @@ def root_on_volume(flavor: Flavor, image: ImageRef) -> Device | None:
     asked = flavor.extra_specs.get(ROOT_ON_VOLUME, image.properties.get(ROOT_ON_VOLUME.replace(":", "_"), ""))
     if asked.lower() not in TRUE_WORDS or image.is_iso:
         return None
-    size_gb = flavor.root_gb or max(1, image.min_disk_gb, math.ceil(boot_image.disk_bytes(image.id) / 2**30))
+    needed = 2**30 + 4 * image.size if image.disk_format == ROOT_TAR else boot_image.disk_bytes(image.id)
+    size_gb = flavor.root_gb or max(1, image.min_disk_gb, math.ceil(needed / 2**30))
     return {"source_type": "image", "destination_type": "volume", "uuid": image.id, "boot_index": 0,
             "volume_size": size_gb, "delete_on_termination": True}  # fmt: skip
 
@@ -105,9 +107,26 @@ def reserve_all(
                 VolumeAttachmentRow.create(volume_id=_made(device, context).id, server_id=uuid, **columns)
         except NotFound as error:
             raise BadRequest(f"{_INVALID}: {error.message}") from None
+    if any(device["boot_index"] == 0 for device in wanted):
+        _check_container_root(uuid)
     if any(device.get("tag") for device in wanted):
         mappings.record_paths(uuid)
         mappings.record_access(uuid)
+
+
+def _check_container_root(uuid: str) -> None:
+    """Raise BadRequest if the server is a container whose root volume could not be mounted as requested."""
+    if not sharing.is_container(InstanceRow.known("uuid", uuid)):
+        return
+    for one in (one for one in attachments.of_server(uuid) if one.boot_index == 0):
+        volume = VolumeRow.known("id", one.volume_id)
+        unsupported = {
+            "be multiattach": volume.multiattach,
+            "be read-only": volume.read_only or one.read_only,
+            "have a tag, because it is always mounted on / and is never shared": one.tag,
+        }
+        for what in filter(unsupported.get, unsupported):
+            raise BadRequest(f"{_INVALID}: the root volume of a container cannot {what}.")
 
 
 def reserve(volume: VolumeRow, uuid: str, *, multiattach: bool, **columns: Any) -> VolumeAttachmentRow:

@@ -58,6 +58,8 @@ def mount_to_join(volume: VolumeRow, server: InstanceRow | None = None) -> tuple
     in_use = f"Invalid volume: volume {name} is in use"
     if len(users) < len(rows) or not all(map(is_container, users)):
         raise BadRequest(f"{in_use}, and only containers can use a volume together: detach it first.")
+    if any(one.boot_index == 0 for one in rows):
+        raise BadRequest(f"{in_use} as the root disk of {users[0].name}, so another container cannot mount it.")
     if volume.lun:
         raise BadRequest(f"{in_use}, and only one container can have an iSCSI LUN: detach it first.")
     if len({one.connector_id for one in rows}) != 1 or any(one.read_only != bool(volume.read_only) for one in rows):
