@@ -98,9 +98,8 @@ def user_data(args: argparse.Namespace) -> str:
 
 def of_server(cloud: Cloud, server_id: str, *, with_secrets: bool = False) -> dict[str, Any] | None:
     """Return the settings of an OCI container, or None for any other server."""
-    headers, path = {"OpenStack-API-Version": "compute 2.98"}, f"/servers/{server_id}"
-    image = cloud.ask("GET", "compute", path, headers=headers).json()["server"].get("image") or {}
-    if oci.is_oci(image.get("properties", {})):
+    path = f"/servers/{server_id}"
+    if oci.is_oci(servers.image_properties(cloud, server_id)):
         with suppress(NotFound):  # The controller runs an earlier release.
             return dict(cloud.get("nova0", f"{path}/application{'/secrets' * with_secrets}")["application"])
     return None

@@ -224,11 +224,13 @@ def _proxy(args: argparse.Namespace, server_id: str) -> str:
 
 def _user(cloud: Cloud, server: dict[str, object]) -> str:
     image = server.get("image")
-    if not isinstance(image, dict):
-        return "root"
     try:
-        properties = cloud.get("image", f"/images/{image['id']}")
+        properties = cloud.get("image", f"/images/{image['id']}") if isinstance(image, dict) else None
     except NotFound:  # The server keeps the properties of a deleted image, such as the image of a copy.
+        properties = None
+    if properties is None:
         properties = servers.image_properties(cloud, str(server["id"]))
+        if not isinstance(image, dict) and vm_mode(properties) != CONTAINER:
+            return "root"
     user = str(properties.get("os_admin_user") or "root")
     return user if _USER.fullmatch(user) else "root"  # an image may be anybody's

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 from nova0.cli import near
@@ -59,7 +59,15 @@ def refuse_taken(cloud: Cloud, name: str) -> None:
 def image_properties(cloud: Cloud, server_id: str) -> dict[str, str]:
     """Return the properties that a server has taken from its image, which may have been deleted since."""
     answer = cloud.ask("GET", "compute", f"/servers/{server_id}", headers={"OpenStack-API-Version": "compute latest"})
-    return dict((answer.json()["server"]["image"] or {}).get("properties", {}))
+    if image := answer.json()["server"]["image"]:
+        return dict(image.get("properties", {}))
+    with suppress(NotFound):  # A root volume has the properties of the image from which it was filled.
+        for one in cloud.get("compute", f"/servers/{server_id}/os-volume_attachments")["volumeAttachments"]:
+            if one.get("device") == "/dev/vda":
+                return dict(
+                    cloud.get("block-storage", f"/volumes/{one['volumeId']}")["volume"].get("volume_image_metadata", {})
+                )
+    return {}
 
 
 def _plain(name: str) -> str:
