@@ -27,6 +27,7 @@ from nova0.host.virt.supervised.driver import COPYING, Definition, Guest, Superv
 from nova0.objects.errors import DriverError
 from nova0.objects.fields import one_line
 from nova0.objects.host import Trouble
+from nova0.system.threads import offload
 
 LOG = logging.getLogger(__name__)
 DIRECTORY = Path(disk_server.WAITING)
@@ -102,7 +103,7 @@ class DiskFaults:
         while guest.is_killed and not guest.off.wait(POLL_INTERVAL_S):
             own = [one for one in sockets if all(user.is_killed for user in running_with(self._guests.values(), one))]
             for socket in own:
-                count, now = volume_mount.completed_while_busy(socket), time.monotonic()
+                count, now = offload(volume_mount.completed_while_busy, socket), time.monotonic()
                 if count is None or socket not in progress or progress[socket][0] != count:
                     progress[socket] = count, now
             if any(time.monotonic() - progress[socket][1] > STALL_S for socket in own):
