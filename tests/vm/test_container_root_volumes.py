@@ -43,7 +43,7 @@ def _cloud(switch, capability_cache, tiny_image, root_filesystems, tmp_path_fact
     lab = CephLab(switch, capability_cache, tiny_image.manifest.parent, directory, hosts=3)
     try:
         lab.backends = {"lab1": f"ceph:rbd:{cluster.pool('volumes')}", "lab2": "", "lab3": "local:file"}
-        lab.options["NOVA0_SELF_FENCE_S"] = "12"
+        lab.options |= {"NOVA0_SELF_FENCE_S": "12", "NOVA0_SHAREABLE_DIRECTORIES": str(tmp_path_factory.getbasetemp())}
         with oci.registry(directory, f"{lab.remote.address}:5443", lab.remote.namespace, {}, auth={}):
             lab.start()
             lab.do("image", "add", root_filesystems["exe"], "--name", "tiny-container")
