@@ -346,6 +346,9 @@ class ComputeAgent(ComputeAPI):
     def vote(self) -> None:
         self.machine.self_fence.vote_for(self.machine.bus.caller().host)
 
+    def suspend_self_fencing(self) -> None:
+        self.machine.self_fence.suspend()
+
     def refresh_fences(self) -> None:
         if self.machine.fences.can_settle(self.machine.fences.refresh()):
             self.machine.adoption.adopt_soon()

@@ -115,7 +115,8 @@ NOUNS = (
     Noun("sso", "Manage identity providers for single sign-on"),
     Noun("sso-rule", "Give roles to the groups of identity providers"),
     Noun("ldap", "Use the accounts of an LDAP directory"),
-    Noun("addon", "Manage optional services, such as Heat"),
+    Noun("addon", "Manage optional services, such as Heat and Ceph"),
+    Noun("ceph", "Manage the replicated storage of the Ceph add-on"),
     Noun("alert", "Send messages when something fails", ("notification", "notify", "webhook")),
     Noun("firewall", "Manage the security group rules of servers", ("security-group", "secgroup", "security", "sg")),
     Noun(

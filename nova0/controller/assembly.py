@@ -49,6 +49,7 @@ from nova0.mesh.errors import MeshError
 from nova0.mesh.streams.stream import Stream
 from nova0.mesh.surface import HOST
 from nova0.objects import fields
+from nova0.objects.ceph import ClusterStatus, Inspection, MemberStatus
 from nova0.objects.console_log import ConsoleLog
 from nova0.objects.diagnostics import Check, Diagnostics, HostLoad
 from nova0.objects.host import Exits
@@ -56,6 +57,7 @@ from nova0.objects.instance import Instance
 from nova0.objects.network.exposed import Transport
 from nova0.objects.share import Share, ShareSource
 from nova0.objects.states import ConsoleKind
+from nova0.rpcapi.ceph import CephHostAPI
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.exposure import ExposureHostAPI
 from nova0.rpcapi.network import NetworkAPI
@@ -226,6 +228,15 @@ class Guests:
 
     def find_share(self, share: Share, *, create: bool) -> ShareSource:
         return self._controller.bus.stub(ComputeAPI, share.host or "").find_share(share, create)
+
+    def ceph_inspect(self, host: str, disk: str, size_bytes: int) -> Inspection:
+        return self._controller.bus.stub(CephHostAPI, host).ceph_inspect(disk, size_bytes)
+
+    def ceph_member_status(self, host: str) -> MemberStatus:
+        return self._controller.bus.stub(CephHostAPI, host).ceph_member_status()
+
+    def ceph_cluster_status(self, host: str) -> ClusterStatus:
+        return self._controller.bus.stub(CephHostAPI, host).ceph_cluster_status()
 
     def share_warnings(self, host: str, instance_uuid: str) -> list[str]:
         return self._controller.bus.stub(ComputeAPI, host).share_warnings(instance_uuid)

@@ -67,6 +67,7 @@ class _DeferredGuests:
 
     console = console_kinds = console_log = read_log = screenshot = tunnel = expose = can_listen = _refuse
     check_share = find_share = share_warnings = announce_fences = _refuse
+    ceph_inspect = ceph_member_status = ceph_cluster_status = _refuse
     exits = diagnostics = doctor = loads = metrics = live_metrics = _refuse
 
 

@@ -23,6 +23,7 @@ from nova0.controller.hosts.status import Hosts as Hosts
 from nova0.controller.hosts.status import HostStatus as HostStatus
 from nova0.controller.quota.images import Uploads
 from nova0.metrics import Family
+from nova0.objects.ceph import ClusterStatus, Inspection, MemberStatus
 from nova0.objects.console_log import ConsoleLog
 from nova0.objects.diagnostics import Check, Diagnostics, HostLoad
 from nova0.objects.host import Exits
@@ -74,6 +75,12 @@ class Guests(Protocol):
 
     def exits(self, host: str, instance_uuid: str) -> Exits | None:
         """Return the guest's exits, or None if the guest is missing or the host's release does not report them."""
+
+    def ceph_inspect(self, host: str, disk: str, size_bytes: int) -> Inspection: ...
+
+    def ceph_member_status(self, host: str) -> MemberStatus: ...
+
+    def ceph_cluster_status(self, host: str) -> ClusterStatus: ...
 
     def doctor(self, host: str) -> list[Check]: ...
 

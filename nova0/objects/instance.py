@@ -30,6 +30,7 @@ from nova0.objects.volume import AttachedVolume
 
 MOST_BLANK_DISKS = 8  # of one server
 HA_PROPERTY = "HA_Enabled"
+REPLICATED_PROPERTY = "nova0:replicated"  # With "true", all disks of the server are in the pool of the Ceph add-on.
 TRUE_WORDS = ("yes", "true", "1", "on")  # in properties of servers and images
 
 
@@ -44,9 +45,13 @@ def disk_on(storage: str, disk: str) -> str:
     return f"{own}-{storage}" if storage else own
 
 
+def is_replicated(metadata: dict[str, str]) -> bool:
+    return metadata.get(REPLICATED_PROPERTY) == "true"
+
+
 def opts_in(metadata: dict[str, str], by_default: bool) -> bool:
     """Whether a server with these properties asks to be evacuated automatically. The name is Masakari's."""
-    return metadata.get(HA_PROPERTY, str(by_default)).lower() in TRUE_WORDS
+    return metadata.get(HA_PROPERTY, str(by_default or is_replicated(metadata))).lower() in TRUE_WORDS
 
 
 class Keypair(msgspec.Struct, frozen=True, kw_only=True, gc=False):

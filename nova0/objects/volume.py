@@ -50,6 +50,7 @@ class Pool(msgspec.Struct, frozen=True, kw_only=True):
     on_state_disk: bool | None = None  # It shares the file system of the state directory. Older hosts omit this.
     # A Ceph pool can be unreachable, down, degraded, full or nearly_full. A newer host may report other words.
     states: Annotated[tuple[Word, ...], Meta(max_length=16)] = ()
+    is_replicated: bool = False  # The Ceph add-on provides this pool.
 
     @property
     def has_luns(self) -> bool:

@@ -346,6 +346,11 @@ class ComputeAPI(Surface):
         """Vote for the calling host, which cannot reach the controller and counts this host towards its majority
         (decision 39)."""
 
+    @call(timeout=NORMAL, allow=SELF, repeatable=True)
+    def suspend_self_fencing(self) -> None:
+        """Return once the controller relies on no self-fencing of this host, until its agent restarts. Raises
+        ControllerUnavailable."""
+
     @call(timeout=SHORT, allow=CONTROLLER, repeatable=True)
     def refresh_fences(self) -> None:
         """Fetch `ConductorAPI.fence_state`, and return when it is on disk. Raises DriverError."""

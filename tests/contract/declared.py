@@ -22,8 +22,9 @@ HOST_FILES = [glob for spec in HOST_SPECS for glob in spec.files]
 OWNED = {kind.name: (spec, kind) for spec in SPECS for kind in spec.owned}
 CHECKS = [check.name for spec in SPECS for check in spec.checks]
 # An incompatible host needs another release, so tests/upgrade/test_running_cloud.py verifies `versions`. The
-# others need a broken process or shortened waits, so tests/faults verifies them. Ceph's is in tests/operations.
-CHECKED_ELSEWHERE = ("versions", "alerts", "database", "tasks", "api", "ceph")
+# others need a broken process or shortened waits, so tests/faults verifies them. That of Ceph's pools is in
+# tests/operations, and that of its add-on in tests/faults.
+CHECKED_ELSEWHERE = ("versions", "alerts", "database", "tasks", "api", "ceph", "ceph_addon")
 
 
 @cache

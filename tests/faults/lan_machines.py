@@ -56,7 +56,7 @@ class LanMachine(FakeMachine):
 
 
 @contextmanager
-def _entered(namespace):
+def entered(namespace):
     libc = ctypes.CDLL(None, use_errno=True)
     with open("/proc/thread-self/ns/net") as before, open(f"/run/netns/{namespace}") as target:
         assert libc.setns(target.fileno(), 0) == 0
@@ -73,7 +73,7 @@ def switch():
     with ExitStack() as stack:
         ip("netns", "add", name)
         stack.callback(namespaces.remove, [name], [])
-        stack.enter_context(_entered(name))
+        stack.enter_context(entered(name))
         ip("link", "add", "br0", "address", "02:00:00:00:00:01", "type", "bridge")
         ip("addr", "add", "192.0.2.254/24", "dev", "br0")
         for link in ("br0", "lo"):

@@ -12,7 +12,9 @@ pytestmark = [pytest.mark.root, pytest.mark.full, pytest.mark.once]
 
 
 @pytest.mark.parametrize("selection", [["--disks"], ["--server", "db"]], ids=["cloud", "server"])
-def test_a_lost_site_returns_on_one_machine_without_ceph(tmp_path, selection):
+def test_a_lost_site_returns_on_one_machine_without_ceph(tmp_path_factory, selection):
+    tmp_path = tmp_path_factory.mktemp("s")  # The path of a volume's socket must be short.
+
     def volumes():
         return {one["name"]: one for one in admin.get("block-storage", "/volumes/detail")["volumes"]}
 

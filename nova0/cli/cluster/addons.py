@@ -22,6 +22,13 @@ def listed(admin: Cloud) -> list[dict[str, Any]]:
     return list(admin.get("nova0", "/addons")["addons"])
 
 
+def refuse_options(args: argparse.Namespace, *names: str) -> None:
+    """Raise Failure if an option of another add-on is given."""
+    for name in names:
+        if getattr(args, name):
+            raise Failure(f"--{name.replace('_', '-')} does not apply to {args.name}", code=2)
+
+
 def run(action: Callable[[argparse.Namespace], dict[str, Any]], args: argparse.Namespace) -> Result:
     """Run an action. It prints its own messages, which go to standard error with --json."""
     with reserved_for_json(args):

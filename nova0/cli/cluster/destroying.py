@@ -116,6 +116,8 @@ def _question(args: argparse.Namespace, state_path: Path, there: Counted) -> str
         what += " and the cluster's keys"
         if volumes := take_down.volumes_here(state_path):
             what += f"; {volumes} on this machine"
+        if take_down.has_ceph_disk(state_path):
+            what += "; this machine's copy of the replicated storage"
     return f"destroy this whole cloud: {what}?"
 
 

@@ -96,6 +96,11 @@ def _refuse_to_take_majority(args: argparse.Namespace, state_path: Path) -> None
 
 
 def _refuse_to_lose_volumes(args: argparse.Namespace, state_path: Path) -> None:
+    if not args.delete_volumes and take_down.has_ceph_disk(state_path):
+        raise Failure(
+            "this machine has a copy of the replicated storage; nothing was removed. Run `nova0 ceph rm HOST` or "
+            "`nova0 addon disable ceph` first. --delete-volumes erases the copy, even if it is the last one"
+        )
     if not args.delete_volumes and (volumes := take_down.volumes_here(state_path)):
         raise Failure(
             f"this machine has the only copy of {volumes}; nothing was removed. Move the data first (`nova0 volume "
@@ -117,6 +122,8 @@ def _question(args: argparse.Namespace, state_path: Path, host: str) -> str:
         effects.append("This host's servers will show ERROR")
     if volumes := take_down.volumes_here(state_path):
         effects.append(f"{volumes} on this host will be DELETED, even if in use")
+    if take_down.has_ceph_disk(state_path):
+        effects.append("This host's copy of the replicated storage will be DELETED")
     if in_ceph := take_down.volumes_in_ceph(state_path):
         effects.append(f"The cloud loses access to {in_ceph} unless another host uses that pool; their data is kept")
     if args.purge:

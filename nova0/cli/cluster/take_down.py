@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import sys
 from pathlib import Path
 
 from nova0.cli.cloud import clouds, ssh_key
@@ -11,7 +12,9 @@ from nova0.cli.failure import Failure
 from nova0.cli.machine import mesh_door, processes, settings, shutdown, state, unit
 from nova0.cli.machine import role as roles
 from nova0.cli.machine.person import caller
+from nova0.host.ceph import layout
 from nova0.mesh.errors import MeshError
+from nova0.objects.ceph import POOL
 from nova0.objects.errors import DriverError, NetworkError, VolumeError
 from nova0.system import outside
 
@@ -27,7 +30,10 @@ def down(args: argparse.Namespace) -> int:
         raise Failure(f"{state_path} is not a nova0 state directory: check NOVA0_STATE_PATH")
     roles.make_state(state_path)  # says so at once where this user may not
     guests = running_guests(args)
+    if getattr(args, "suspend_evacuation", False) and processes.holder(state_path, "host"):
+        _suspend_evacuation(args)
     stopped = processes.stop(state_path)
+    _warn_of_self_fencing(state_path)
     if stopped:
         stay = "is unaffected" if guests == 1 else "are unaffected"
         on = f"; {held_guests.count(guests)} {stay}" if guests else ""
@@ -37,6 +43,27 @@ def down(args: argparse.Namespace) -> int:
     elif not args.quiet:
         print("nova0 is not running on this machine")
     return 0
+
+
+def _suspend_evacuation(args: argparse.Namespace) -> None:
+    try:
+        with mesh_door.local_node(args, ("host",)) as node:
+            node.call(f"compute@{node.members()[0]['host']}", "suspend_self_fencing")
+    except MeshError as error:
+        raise Failure(f"{error.message}. nova0 keeps running") from None
+
+
+def _warn_of_self_fencing(state_path: Path) -> None:
+    if (state_path / "instances-records/lease").exists():
+        from nova0.host.guests.lease import Lease
+
+        (lease := Lease("this host", state_path / "instances-records")).open()
+        if lease.servers and lease.left_s() > 0:
+            print(
+                f"warning: {held_guests.count(len(lease.servers))} will be powered off in {lease.left_s():.0f} s and "
+                "evacuated, unless nova0 starts again. `nova0 down --suspend-evacuation` avoids that",
+                file=sys.stderr,
+            )
 
 
 def running_guests(args: argparse.Namespace) -> int:
@@ -51,13 +78,14 @@ def running_guests(args: argparse.Namespace) -> int:
 def remove_guests_and_networks(state_path: Path, *, volumes: bool) -> list[str]:
     """With the daemons that serve volumes; `volumes`: those too. Raises Failure where something could not be removed;
     the state that tells of it must stay then."""
+    from nova0.host.ceph import removal as ceph
     from nova0.host.volumes import removal
     from nova0.processes import host_process
 
     try:
         removed = host_process.remove_everything() + removal.stop_daemons(state_path)
         shutdown.unregister(state_path)
-        return removed + (removal.remove_volumes(state_path) if volumes else [])
+        return removed + (removal.remove_volumes(state_path) + ceph.erase(state_path) if volumes else [])
     except (DriverError, NetworkError, VolumeError) as error:
         raise Failure(
             f"{error.message}. The state directory was kept: fix the error and run the command again"
@@ -75,12 +103,17 @@ def volumes_here(state_path: Path) -> str:
     return f"{count} volume{'s' * (count > 1)}" if count else ""
 
 
+def has_ceph_disk(state_path: Path) -> bool:
+    """Return whether this machine stores a copy of the Ceph add-on's volumes."""
+    return bool(layout.member_ids(state_path))
+
+
 def volumes_in_ceph(state_path: Path) -> str:
     """For people: "the volumes in Ceph or on a NAS (pool fast)", or "". Raises Failure."""
     from nova0.host.volumes import removal
 
     try:
-        names = removal.shared_pools(state_path)
+        names = [one for one in removal.shared_pools(state_path) if one != POOL or not has_ceph_disk(state_path)]
     except VolumeError as error:
         raise Failure(f"{error.message}. Nothing was removed") from error
     return f"the volumes in Ceph or on a NAS (pool {', '.join(sorted(names))})" if names else ""

@@ -40,6 +40,9 @@ def _in_units(unit: str) -> Callable[[str], int]:
     return parse
 
 
+gib = _in_units("G")
+
+
 def requested(args: argparse.Namespace) -> dict[str, int]:
     """Return the given sizes under the Compute API's names. Raise Failure if a flavor is given as well."""
     names = {"vcpus": "cpus", "ram": "memory", "disk": "disk"}

@@ -36,6 +36,8 @@ class _State(NamedTuple):
 
 _START = "start the missing Ceph daemons, which `ceph health detail` names"
 _FREE = "add an OSD, raise the pool's quota, or delete volumes and snapshots (`nova0 volume list`, `ceph df`)"
+_ADDON_START = "start or replace the hosts that `nova0 ceph status` names, and wait for the recovery"
+_ADDON_REMEDIES = {_FREE: "run `nova0 ceph grow SIZE`, or delete volumes and snapshots (`nova0 volume list`)"}
 _STATES = {
     "unreachable": _State("guests may hang", "start Ceph's monitors or repair the network, and see `ceph -s`", False),
     "down": _State("reads and writes hang", _START, True),
@@ -76,6 +78,7 @@ def _of_pool(reports: list[tuple[str, Pool]], services: Services) -> Iterator[Is
     if not states:
         return
     name = min(one.backend for _, one in reports)
+    is_addon = any(one.is_replicated for _, one in reports)
     servers = sorted({tuple(row) for host, one in reports for row in DATABASE.rows(_SERVERS, (host, one.backend))})
     named = ", ".join(row[0] for row in servers[:MAX_NAMED]) or "none"
     named += f" and {len(servers) - MAX_NAMED} more" if servers[MAX_NAMED:] else ""
@@ -84,7 +87,7 @@ def _of_pool(reports: list[tuple[str, Pool]], services: Services) -> Iterator[Is
         yield Issue(
             f"pool {name}",
             f"the Ceph pool is {words}, so {state.effect}; affected servers: {named}",
-            state.remedy,
+            _ADDON_REMEDIES.get(state.remedy, _ADDON_START) if is_addon else state.remedy,
             key=key,
             title=f"Ceph pool {name} is {words}: {state.effect}",
         )

@@ -11,10 +11,12 @@ from nova0.controller.numbers import whole
 from nova0.controller.volume.encryption import keys
 from nova0.controller.volume.tables import VolumeRow
 from nova0.controller.volume.type_tables import VolumeDefaultTypeRow, VolumeTypeRow
+from nova0.objects.ceph import POOL
 
 DEFAULT, DEFAULT_ID = "__DEFAULT__", "d3fa0170-0000-4000-8000-000000000000"
 ZONES = "RESKEY:availability_zones"
-SHOWN_TO_ALL = ("multiattach", "replication_enabled", ZONES)  # of the extra specs
+REPLICATION = "replication_enabled"
+SHOWN_TO_ALL = ("multiattach", REPLICATION, ZONES)  # of the extra specs
 
 declare(
     [
@@ -75,6 +77,18 @@ def default_of(project_id: str) -> VolumeTypeRow:
 
 def is_multiattach(row: VolumeTypeRow) -> bool:
     return bool(row.extra_specs.get("multiattach", "").lower().split() == ["<is>", "true"])
+
+
+def is_replicated(row: VolumeTypeRow) -> bool:
+    """Return whether the type's volumes belong in the pool of the Ceph add-on."""
+    return row.extra_specs.get(REPLICATION, "").lower().split() in (["<is>", "true"], ["true"])
+
+
+def ensure_replicated() -> None:
+    """Create the type of the Ceph add-on, unless it exists."""
+    if not VolumeTypeRow.one("name", POOL):
+        specs = {REPLICATION: "<is> True"}
+        save(VolumeTypeRow(name=POOL, description="Three copies on three hosts", extra_specs=specs))
 
 
 def is_encrypted(row: VolumeTypeRow) -> bool:

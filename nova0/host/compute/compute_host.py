@@ -168,7 +168,9 @@ class ComputeHost:
             store_mismatch=self.bus.store_mismatch,
             is_up=partial(is_up, self.bus),
         )
-        context = HostContext(bus=self.bus, guests=self.guests, state_dir=s.state_dir, address=s.address)
+        context = HostContext(
+            bus=self.bus, guests=self.guests, volumes=self.volumes, state_dir=s.state_dir, address=s.address
+        )
         self.features: list[Feature] = [specs.resolve(spec.feature)(spec, context) for spec in specs.specs()]
         self.guests.unassigned.open()
         self.captures = Captures(self.host, self.guests.transfers, self.driver.owner())
@@ -369,6 +371,7 @@ class ComputeHost:
         self.networks.shield(self._members)
         if Role.CONTROLLER in member.roles and member.status is Status.UP and old is not Status.UP:
             self.adoption.adopt_soon()
+            self.self_fence.renew_soon()
             for feature in self.features:
                 feature.controller_returned()
 

@@ -9,6 +9,7 @@ from contextlib import suppress
 from functools import partial
 
 import gevent
+from gevent.event import Event
 from gevent.util import wrap_errors
 from msgspec.structs import replace
 from oslo_config import cfg
@@ -16,21 +17,25 @@ from oslo_config import cfg
 from nova0.config import CONF, declare
 from nova0.host.guests.guests import Guests
 from nova0.host.guests.lease import is_evacuated_automatically
+from nova0.host.guests.records import Record
 from nova0.host.virt import capabilities
 from nova0.mesh.bus import Bus
 from nova0.mesh.errors import MeshError
 from nova0.objects.capabilities import Operation
-from nova0.objects.errors import NotSupported
+from nova0.objects.errors import ControllerUnavailable, NotSupported
 from nova0.objects.fields import one_line
 from nova0.objects.host import MOST_SELF_FENCED, SelfFence, Trouble
-from nova0.objects.instance import HA_PROPERTY, Instance, opts_in
+from nova0.objects.instance import HA_PROPERTY, Instance, is_replicated, opts_in
 from nova0.objects.states import PowerState
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import ConductorAPI
 from nova0.system import clock
+from nova0.system.daemons import wait_until
 
 LOG = logging.getLogger(__name__)
 RENEWALS = 6  # within one lease; each question may take as long as the pause between two
+REPLICATED_S = 30.0  # This lease applies to replicated servers if self_fence_s is 0.
+LAST_RENEWAL_TIMEOUT_S, SUSPEND_TIMEOUT_S = 1.0, 20.0
 LONGEST_S = 1e6  # that is ever told
 
 declare(
@@ -42,8 +47,8 @@ declare(
             max=3600,
             help="Seconds without a response from the controller or a majority of hosts, after which this host powers "
             "off servers that use automatic evacuation. This applies even while nova0 is stopped on the host. Other "
-            "hosts take over the servers after twice this time. 30 or more is recommended. 0: never. See "
-            "docs/how-to/evacuate.md.",
+            "hosts take over the servers after twice this time. 30 or more is recommended. 0: only replicated "
+            "servers, after 30 seconds. See docs/how-to/evacuate.md.",
         )
     ]
 )
@@ -58,16 +63,50 @@ class SelfFencing:
         self._voters: tuple[str, ...] = ()
         self._failure, self._notes_cuts, self._has_watchdog = "", True, True
         self._greenlet: gevent.Greenlet | None = None
+        self._is_due, self._is_suspended = Event(), False
 
     def open(self) -> None:
         """After the lease's."""
         self._voters = self._lease.promises[-1].voters if self._lease.promises else ()
         self._notes_cuts = self._lease.is_of_this_boot  # else resume_guests_state_on_host_boot decides
         self._greenlet = gevent.spawn(self._keep)
+        self._guests.records.on_change = self._record_changed
 
     def close(self) -> None:
+        """Renew the lease a last time, so that a restart of the agent has all of it."""
+        self._guests.records.on_change = lambda record: None
         if self._greenlet is not None:
             self._greenlet.kill()
+        if self._lease.servers and self._lease.left_s() > 0:
+            self._failure_of(partial(self._renew, self._lease.promises[-1], LAST_RENEWAL_TIMEOUT_S))
+
+    def renew_soon(self) -> None:
+        self._is_due.set()
+
+    def suspend(self) -> None:
+        """Withdraw all promises until this agent restarts. Raise ControllerUnavailable unless that is confirmed."""
+        self._is_suspended = True
+        self.renew_soon()
+        if not wait_until(lambda: not self._lease.promises, SUSPEND_TIMEOUT_S, 0.1):
+            self._is_suspended = False
+            raise ControllerUnavailable("the controller has not confirmed that it suspends this host's evacuation")
+
+    def _record_changed(self, record: Record) -> None:
+        if not self._greenlet and is_replicated(record.instance.metadata):
+            self._greenlet = gevent.spawn(self._keep)
+
+    def _seconds(self) -> float:
+        """Return the length of the lease that this host wants, or 0."""
+        return 0.0 if self._is_suspended else float(CONF.self_fence_s) or REPLICATED_S * bool(self._fenced())
+
+    def _fenced(self) -> set[str]:
+        """Return the servers that this host wants to fence."""
+        instances = (record.instance for record in self._guests.records.all() if not self._is_suspended)
+        return {
+            one.uuid
+            for one in instances
+            if (CONF.self_fence_s or is_replicated(one.metadata)) and is_evacuated_automatically(one)
+        }
 
     def vote_for(self, host: str) -> None:
         self._votes[host] = clock.ticks()
@@ -78,7 +117,7 @@ class SelfFencing:
 
     def need_fencing(self) -> int:
         """How many servers opt in that this host makes no promise for."""
-        return 0 if CONF.self_fence_s else len(self._opting_in())
+        return len(self._opting_in() - self._fenced())
 
     def troubles(self) -> list[Trouble]:
         found = [
@@ -122,7 +161,8 @@ class SelfFencing:
         return {record.uuid for record in self._guests.records.all() if is_evacuated_automatically(record.instance)}
 
     def _keep(self) -> None:
-        while CONF.self_fence_s or self._lease.promises:
+        while self._seconds() or self._lease.promises:
+            self._is_due.clear()
             promise = self._promise()
             pause_s = min(one.seconds for one in (*self._lease.promises, promise)) / RENEWALS
             failure = self._failure_of(partial(self._bind_to, promise))
@@ -132,7 +172,7 @@ class SelfFencing:
             if failure not in ("", self._failure):
                 LOG.error("%s can't fence itself: %s", self._guests.host, failure)
             self._failure = failure
-            gevent.sleep(pause_s)
+            self._is_due.wait(pause_s)
 
     def _failure_of(self, step: Callable[[], None]) -> str:
         try:
@@ -144,8 +184,7 @@ class SelfFencing:
 
     def _promise(self) -> SelfFence:
         """With the option off, one that takes the earlier ones back. No server is added to a lease that is ending."""
-        seconds = CONF.self_fence_s or self._lease.promises[-1].seconds
-        servers = self._opting_in() if CONF.self_fence_s else set()
+        seconds, servers = self._seconds() or self._lease.promises[-1].seconds, self._fenced()
         if self._lease.left_s() < seconds / 2:
             servers &= self._lease.servers
         return SelfFence(seconds=seconds, servers=tuple(sorted(servers)[:MOST_SELF_FENCED]), voters=self._voters)
@@ -175,7 +214,7 @@ class SelfFencing:
         self._notes_cuts = True
         if had_ended:
             self._regained()
-        lease.hold_to([promise] if CONF.self_fence_s or promise.servers else [])
+        lease.hold_to([promise] if self._seconds() or promise.servers else [])
 
     def _has_majority(self, timeout_s: float) -> bool:
         promises = self._lease.promises

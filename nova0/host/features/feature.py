@@ -12,6 +12,7 @@ from nova0.host.features.reconciler import Reconciler
 from nova0.host.features.specs import FeatureSpec
 from nova0.host.guests.guests import Guests
 from nova0.host.network.requirements import PATH
+from nova0.host.volumes.volumes import Volumes
 from nova0.mesh.bus import Bus
 from nova0.mesh.surface import Surface
 from nova0.objects.host import Trouble
@@ -23,6 +24,7 @@ class HostContext:
 
     bus: Bus
     guests: Guests
+    volumes: Volumes
     state_dir: Path
     address: str  # This is the host's address in the cluster. It is empty for loopback.
 

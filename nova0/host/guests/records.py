@@ -81,6 +81,7 @@ class Records:
     """`state_dir`/instances-records/<uuid>.json and tombstones. Raises DriverError where the disk refuses."""
 
     def __init__(self, host: str, state_dir: Path, most_tombstones: int = TOMBSTONES) -> None:
+        self.on_change: Callable[[Record], None] = lambda record: None
         self.host, self.directory, self._most = host, state_dir / "instances-records", most_tombstones
         self._tombstones_path = self.directory / "tombstones"
         self._records: dict[str, Record] = {}
@@ -164,6 +165,7 @@ class Records:
         body = msgspec.json.encode(record)
         self._effect(record.uuid, atomic_file.write, self._path(record.uuid), body)
         self._records[record.uuid] = record
+        self.on_change(record)
 
     def set_start_error(self, record: Record, error: str) -> None:
         """Mark a start as pending, or end that with an empty `error`. On a full disk, only memory is updated."""

@@ -96,6 +96,12 @@ class Records:
         if not path.exists() or path.read_text() != entry:
             offload(atomic_file.write, path, entry, sync=self._lasting)
 
+    def forget_pool(self, backend: str) -> None:
+        for record in self.all():
+            if record.volume.backend == backend:
+                self.forget(record.volume.id)
+        (self._folder / f"{backend}.pool").unlink(missing_ok=True)
+
     def forget(self, volume_id: str) -> None:
         (self._folder / f"{volume_id}.json").unlink(missing_ok=True)
         self._known.pop(volume_id, None)

@@ -63,24 +63,43 @@ class Volumes:
         self._unopened = dict.fromkeys(self.drivers, "")  # -> why
         self._troubles: dict[str, list[Trouble]] = {}
         self._bytes, self._exports = Locks(), Locks()
-        self._keepers: list[gevent.Greenlet] = []
+        self._keepers: dict[str, gevent.Greenlet] = {}  # The key is a pool, or "" for the deletes.
         self._used = Event()
 
     def open(self) -> None:
         """A pool that can't be opened says so in the host's report, and is tried again."""
         self.records.open()
-        for record in self.records.all():
-            if record.volume.backend in self.drivers and record.state != "deleted":
-                self.drivers[record.volume.backend].admit(record.volume)
         for driver in self.drivers.values():
-            self._open(driver)
-            self._keepers.append(gevent.spawn(self._keep, driver))
-        self._keepers.append(gevent.spawn(self.finish_deletes))
+            self._start(driver)
+        self._keepers[""] = gevent.spawn(self.finish_deletes)
         if self._unopened or self.held() or any(one.shared or one.monitors_pool for one in self.drivers.values()):
             self._used.set()
 
+    def add_pool(self, driver: VolumeDriver) -> None:
+        """Start to serve a shared pool that `volume_backends` does not list."""
+        self.drivers[driver.backend], self._unopened[driver.backend] = driver, ""
+        self._start(driver)
+        self._used.set()
+        gevent.spawn(self._changed)
+
+    def remove_pool(self, backend: str) -> None:
+        """Undo `add_pool`, and forget the pool's volumes. Raise OSError."""
+        self.records.forget_pool(backend)
+        self._keepers.pop(backend).kill()
+        self.drivers.pop(backend).close()
+        self._unopened.pop(backend, None)
+        self._troubles.pop(backend, None)
+        gevent.spawn(self._changed)
+
+    def _start(self, driver: VolumeDriver) -> None:
+        for record in self.records.all():
+            if record.volume.backend == driver.backend and record.state != "deleted":
+                driver.admit(record.volume)
+        self._open(driver)
+        self._keepers[driver.backend] = gevent.spawn(self._keep, driver)
+
     def close(self) -> None:
-        gevent.killall(self._keepers)
+        gevent.killall(list(self._keepers.values()))
         for driver in self.drivers.values():
             driver.close()
 
@@ -136,7 +155,7 @@ class Volumes:
         return driver
 
     def pools(self) -> tuple[Pool, ...]:
-        return tuple(self._pool(driver) for driver in self.drivers.values())
+        return tuple(self._pool(driver) for driver in list(self.drivers.values()))
 
     def troubles(self) -> list[Trouble]:
         found = [trouble for some in self._troubles.values() for trouble in some]

@@ -16,6 +16,7 @@ from nova0.mesh.calls.dispatcher import current_call
 from nova0.mesh.streams.contents import BLOCK, Contents
 from nova0.mesh.streams.stream import Stream
 from nova0.mesh.streams.tickets import Ticket
+from nova0.objects.ceph import CephPlan
 from nova0.objects.errors import StartRefused
 from nova0.objects.flavor import Flavor
 from nova0.objects.host import GuestInfo, HostState, UnassignedGuest
@@ -28,6 +29,7 @@ from nova0.objects.network.routers import RouterViews
 from nova0.objects.network.topology import FixedIpv4, NetworkPieces, NetworkView, Port, Subnet, in_piece
 from nova0.objects.volume import HostCertificate
 from nova0.rpcapi.balancers import BalancerControllerAPI
+from nova0.rpcapi.ceph import CephControllerAPI
 from nova0.rpcapi.compute import ComputeAPI
 from nova0.rpcapi.conductor import ConductorAPI
 from nova0.rpcapi.dns import DnsControllerAPI
@@ -39,7 +41,7 @@ from tests.local_net import LocalBus, LocalNet
 NETWORK = "11111111-2222-4333-8444-555555555555"
 
 
-class FakeConductor(ConductorAPI, BalancerControllerAPI, DnsControllerAPI, ExposureControllerAPI):
+class FakeConductor(ConductorAPI, BalancerControllerAPI, CephControllerAPI, DnsControllerAPI, ExposureControllerAPI):
     """Permits every start, places nothing, takes nothing away, until told otherwise; remembers what it was told."""
 
     def __init__(self) -> None:
@@ -96,6 +98,9 @@ class FakeConductor(ConductorAPI, BalancerControllerAPI, DnsControllerAPI, Expos
 
     def routers_after(self, after: str | None) -> RouterViews:
         return RouterViews(routers=())
+
+    def ceph_plan(self) -> CephPlan:
+        return CephPlan()
 
     def dns_plan(self) -> DnsPlan:
         return DnsPlan()

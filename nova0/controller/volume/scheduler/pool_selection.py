@@ -22,6 +22,7 @@ from nova0.controller.volume.scheduler import pools
 from nova0.controller.volume.scheduler.pools import PoolView
 from nova0.controller.volume.tables import VolumeRow, VolumeSnapshotRow
 from nova0.controller.volume.type_tables import VolumeTypeRow
+from nova0.objects.ceph import POOL
 from nova0.objects.errors import NoValidHost
 
 HINTS = ("same_host", "different_host", "local_to_instance")
@@ -92,6 +93,8 @@ def _conditions(volume: VolumeRow, type_: VolumeTypeRow, hints: Mapping[str, Any
         lambda view: all(offers(view, key, wanted) for key, wanted in type_.extra_specs.items()),
         f"none matches the extra specs of the type {type_.name}: use another type",
     )
+    if not types.is_replicated(type_):  # The replicated pool is slow and small, so a volume must ask for it.
+        yield lambda view: not view.pool.is_replicated, f"none stores unreplicated volumes: use the type {POOL}"
     yield from _hinted(volume.project_id, hints)
     more_gb = 0 if volume.host else volume.size_gb  # one that has a pool is counted there
     yield (

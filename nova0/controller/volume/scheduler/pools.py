@@ -29,6 +29,14 @@ declare(
             help="Maximum ratio of provisioned volume and snapshot size to pool capacity. Volumes are "
             "thin-provisioned. 1 disables oversubscription.",
         ),
+        cfg.FloatOpt(
+            "replicated_over_subscription_ratio",
+            default=1.0,
+            min=1,
+            max=1000,
+            help="Replaces max_over_subscription_ratio for the pool of the Ceph add-on. All replicated servers hang "
+            "while that pool is full.",
+        ),
         cfg.IntOpt(
             "reserved_percentage",
             default=0,
@@ -71,9 +79,17 @@ class PoolView:
         return f"{self.service}#{self.pool.backend}"
 
     @property
+    def ratio(self) -> float:
+        """Return the limit on the provisioned size, as a multiple of the capacity."""
+        options, is_replicated = CONF.volume, self.pool.is_replicated
+        return float(
+            options.replicated_over_subscription_ratio if is_replicated else options.max_over_subscription_ratio
+        )
+
+    @property
     def room_gb(self) -> int:
         """What may still be promised: by the store's count, and by what its disk has left. Below 0: too much is."""
-        ratio, reserved = CONF.volume.max_over_subscription_ratio, self.pool.total_gb * CONF.volume.reserved_percentage
+        ratio, reserved = self.ratio, self.pool.total_gb * CONF.volume.reserved_percentage
         total, free = self.pool.total_gb - reserved / 100, self.pool.free_gb - reserved / 100
         return math.floor(min(total * ratio - self.provisioned_gb, free * ratio))
 
@@ -93,13 +109,13 @@ class PoolView:
             "allocated_capacity_gb": self.allocated_gb,
             "provisioned_capacity_gb": self.provisioned_gb,
             "total_volumes": self.volumes,
-            "max_over_subscription_ratio": CONF.volume.max_over_subscription_ratio,
+            "max_over_subscription_ratio": self.ratio,
             "reserved_percentage": CONF.volume.reserved_percentage,
             "thin_provisioning_support": True,
             "thick_provisioning_support": False,
             "multiattach": True,
             "online_extend_support": self.pool.extends_online,
-            "replication_enabled": False,
+            "replication_enabled": self.pool.is_replicated,
             "QoS_support": False,
         }
 

@@ -1,0 +1,2 @@
+CREATE TABLE "ceph_cluster" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "secret" TEXT NOT NULL, "status" VARCHAR(255) NOT NULL, "error" TEXT NOT NULL);
+CREATE TABLE "ceph_member" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "host" VARCHAR(255) NOT NULL, "disk" VARCHAR(255) NOT NULL, "size_bytes" INTEGER NOT NULL, "revision" INTEGER NOT NULL, "has_monitor" BOOLEAN NOT NULL, "state" VARCHAR(255) NOT NULL, "created_at" REAL NOT NULL);
