@@ -32,11 +32,10 @@ def run(args: argparse.Namespace) -> Result:
 
     cloud = Cloud.of(args)
     server = servers.find(cloud, args.server)
-    image = server["image"]
     if (args.image or "").startswith("docker://"):
         image = applications.image_for(cloud, args.image, None, Progress(quiet=True))
-    elif args.image:
-        image = nouns.IMAGE.find(cloud, args.image)
+    else:
+        image = nouns.IMAGE.find(cloud, args.image) if args.image else servers.image_of(cloud, server)
     if args.image and (origin := image.get("instance_uuid")) not in (None, server["id"]):
         names = {one["id"]: one["name"] for one in cloud.pages("compute", "/servers", "servers")}
         owner = f"the server {names[origin]}" if origin in names else f"another server ({origin})"

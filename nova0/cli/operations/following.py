@@ -18,7 +18,10 @@ _ANSWERED_WITHIN_S = 60.0  # a move is answered when it has a host
 def run(cloud: Cloud, args: argparse.Namespace, server: dict[str, Any], action: str, body: Any = None) -> Any:
     """The body of the API's answer, once nothing is under way any more (at once with `args.no_wait`). Raises Failure
     with the host's reason, or when interrupted."""
-    return follow(cloud, args, server, ("POST", "compute", f"/servers/{server['id']}/action"), {action: body})
+    call = "POST", "compute", f"/servers/{server['id']}/action"
+    # Only a newer microversion rescues a server with a root volume, or overwrites that volume in a rebuild.
+    version = "2.93" if action in ("rebuild", "rescue") and not server["image"] else "2.84"
+    return follow(cloud, args, server, call, {action: body}, version=version)
 
 
 def follow(
@@ -28,13 +31,15 @@ def follow(
     call: tuple[str, str, str],
     body: Any,
     last_step: str = "",
+    version: str = "2.84",
 ) -> Any:
     """As `run`, for any call (method, service, path) that begins an operation. One that shows no task on its server is
     over with its `last_step`."""
     path, progress = f"/servers/{server['id']}", Progress(quiet=args.json)
     try:
         with servers.with_way_out(cloud, server):
-            answer = cloud.ask(*call, json=body, headers=dict(_WITH_EVENTS), within_s=_ANSWERED_WITHIN_S)
+            headers = {"OpenStack-API-Version": f"compute {version}"}
+            answer = cloud.ask(*call, json=body, headers=headers, within_s=_ANSWERED_WITHIN_S)
         history = f"{path}/os-instance-actions/{answer.headers['X-OpenStack-Request-Id']}"
         while not args.no_wait:
             now = cloud.get("compute", path)["server"]

@@ -70,6 +70,13 @@ def image_properties(cloud: Cloud, server_id: str) -> dict[str, str]:
     return {}
 
 
+def image_of(cloud: Cloud, server: dict[str, Any]) -> dict[str, Any]:
+    """Return the ID of a server's image, or of the image from which its root volume was filled. Raise Failure."""
+    if id := (server["image"] or {}).get("id") or image_properties(cloud, server["id"]).get("image_id"):
+        return {"id": id}
+    raise Failure(f"the root volume of {server['name']} was not created from an image: specify one", code=2)
+
+
 def _plain(name: str) -> str:
     return "".join(character if character.isalnum() or character in "-_" else "." for character in name)
 

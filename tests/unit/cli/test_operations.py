@@ -8,7 +8,10 @@ import subprocess
 from pathlib import Path
 
 import pytest
+import yaml
 
+from nova0.cli.cloud.cloud import Cloud
+from tests import stores
 from tests.unit.cli.test_up import box as box  # a fixture
 from tests.unit.cli.test_up import lab as lab  # a fixture
 
@@ -30,6 +33,21 @@ def test_a_server_is_changed_and_each_command_says_what_comes_next(lab):
     assert lab.run("rebuild", "web", "good", "--yes").stdout == "web is rebuilt\n"
     statuses = [lab.json(verb, "web")["status"] for verb in ("rescue", "unrescue", "shelve", "unshelve")]
     assert statuses == ["RESCUE", "ACTIVE", "SHELVED_OFFLOADED", "ACTIVE"]
+
+
+def test_a_server_with_a_root_volume_is_rescued_and_rebuilt_from_its_own_image(lab):
+    cloud = Cloud(yaml.safe_load(lab.clouds.read_text())["clouds"]["nova0-admin"])
+    cloud.sign_in()
+    flavor = {"id": "durable", "name": "durable", "vcpus": 1, "ram": 256, "disk": 1}
+    cloud.post("compute", "/flavors", {"flavor": flavor})
+    cloud.post("compute", "/flavors/durable/os-extra_specs", {"extra_specs": {"nova0:root_on_volume": "true"}})
+    lab.run("launch", "tiny", "rooted", "--flavor", "durable")
+    assert [lab.json(verb, "rooted")["status"] for verb in ("rescue", "unrescue")] == ["RESCUE", "ACTIVE"]
+    assert lab.run("rebuild", "rooted", "--yes").stdout == "rooted is rebuilt\n"
+    assert stores.sql(lab.state / "store.sqlite", "SELECT state FROM operation WHERE kind = 'volume.reimage'") == [
+        ("done",)
+    ]
+    lab.run("rm", "rooted")
 
 
 def test_a_volume_is_made_changed_and_deleted(lab):
