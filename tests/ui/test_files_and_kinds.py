@@ -114,3 +114,19 @@ def test_a_class_list_is_read_from_a_file_in_its_own_encoding(visit, encoding):
     choose(tab.dialog, "list.csv", "user;group\r\nzoë;blue\r\n".encode(encoding))
     tab.answer({"name": "filed"})
     expect(tab.dialog.get_by_role("cell", name="zoë")).to_be_visible()
+
+
+def test_replication_is_offered_once_the_cloud_has_its_volume_type(cloud, visit):
+    tab = visit()
+    tab.go("launch")
+    expect(tab.main.get_by_role("button", name="Launch")).to_be_visible()
+    expect(tab.main.locator("[name=replicated]")).to_have_count(0)
+    kind = {"name": "replicated", "extra_specs": {"replication_enabled": "<is> True"}}
+    cloud.ask("POST", "/volume/v3/types", {"volume_type": kind})
+    tab.page.reload()
+    tab.main.locator("[name=replicated]").check()
+    tab.main.locator("[name=name]").fill("kept")
+    tab.click("Launch")
+    expect(tab.status).to_be_visible()
+    tab.go("servers")
+    expect(tab.row("kept")).to_contain_text("Yes")

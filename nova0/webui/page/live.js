@@ -1,5 +1,5 @@
 // One stream of events keeps every screen true: it says what kind of thing has changed, and that is read again.
-import { compute, may, nova0, readRoles, send, session, unlessGone } from "./api.js";
+import { compute, may, nova0, readRoles, send, session, unlessGone, volume } from "./api.js";
 import { Shared, useEffect, useState } from "./view.js";
 
 const SILENT_MS = 40_000; // the controller writes every 15 s
@@ -91,6 +91,20 @@ export function operationEnded(id, report = () => {}) {
   });
 }
 
+/** Gives each container that has a root volume the image which the Compute API omits. The first volume is the root. */
+async function addRootImages(listed) {
+  const rootOf = (server) => !server.image && server["os-extended-volumes:volumes_attached"]?.[0]?.id;
+  const ids = listed.map(rootOf).filter(Boolean);
+  if (!ids.length) return;
+  const roots = ids.length > 1 ? await volume.list("/volumes/detail", "volumes", { all_tenants: may("admin") || null })
+    : [(await volume.get(`/volumes/${ids[0]}`).catch(unlessGone))?.volume];
+  const images = new Map(roots.map((one) => [one?.id, one?.volume_image_metadata]));
+  for (const server of listed) {
+    const properties = images.get(rootOf(server));
+    if (properties?.hw_vm_mode === "exe") server.image = { id: properties.image_id, properties };
+  }
+}
+
 /** Until `signal` ends it. */
 function followServers(signal) {
   let known = new Map();
@@ -103,12 +117,14 @@ function followServers(signal) {
       if (ids && ids.size <= SHOWN_SINGLY) {
         for (const id of ids) {
           const server = (await compute.get(`/servers/${id}`).catch(unlessGone))?.server;
+          if (server) await addRootImages([server]);
           if (server && server.status !== "SOFT_DELETED") known.set(id, server);
           else known.delete(id);
         }
       } else {
         const query = { limit: SERVERS_A_PAGE, all_tenants: may("admin") || null };
         known = new Map((await compute.list("/servers/detail", "servers", query)).map((one) => [one.id, one]));
+        await addRootImages([...known.values()]);
       }
       const order = (one) => one.created + one.id;
       if (!signal.aborted) servers.set({ data: [...known.values()].sort((a, b) => (order(a) < order(b) ? 1 : -1)) });

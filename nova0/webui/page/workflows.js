@@ -8,6 +8,7 @@ import { Meter } from "./widgets.js";
 
 const LABELS = {
   drain: (name) => t("Drain {name}", { name }),
+  "replicate-server": (name) => t("Change the replication of {name}", { name }),
   "migrate-server": (name) => t("Migrate {name}", { name }),
   purge: (name) => t("Deleting {name}", { name }),
   reset: (name) => t("Reset {name}", { name }),

@@ -31,6 +31,7 @@ const labels = () => ({
   "host.leave": t("Leave the cloud"),
   "host.unfence": t("End the fencing"),
   "migrate-server": t("Migrate"),
+  "replicate-server": t("Change the replication"),
   "server.backup": t("Back up"),
   "server.boot": t("Launch"),
   "server.cell_boot": t("Launch"),

@@ -66,7 +66,7 @@ function Images({ values: { image, release, kind, sources: data }, choose }) {
   <//>`;
 }
 
-function Size({ data, values: { flavor, size, needs, rootGib }, choose, errors }) {
+function Size({ data, values: { flavor, size, needs, rootGib, canReplicate, replicated }, choose, errors }) {
   const tile = (one) => html`<${Tile} key=${one.id} name="flavor" checked=${one.id === flavor?.id} disabled=${!fits(one, needs, rootGib !== null)}
     title=${`${one.vcpus} vCPU · ${mib(one.ram)}`} text=${t("{disk} disk · {name}", { disk: gib(one.disk), name: one.name })} onChange=${() => choose({ flavor: one.id })} />`;
   const fields = sizeFields({}, { ram: Math.max(needs.min_ram, 1), disk: Math.max(rootGib === null ? minDisk(needs) : 1, 1) });
@@ -79,6 +79,8 @@ function Size({ data, values: { flavor, size, needs, rootGib }, choose, errors }
     ${!flavor && html`<div class="fields">
       ${fields.map((one) => html`<${Field} ...${one} errors=${errors} value=${size[one.name]} onInput=${(event) => choose({ [one.name]: event.target.value })} />`)}
     </div>`}
+    ${canReplicate && html`<${Field} name="replicated" label=${t("Replicated")} type="checkbox" checked=${replicated} onChange=${(event) => choose({ replicated: event.target.checked })}
+      hint=${t("Three hosts store the disks, and the server starts on another host if its own fails. Small writes are slower.")} />`}
   <//>`;
 }
 
@@ -220,6 +222,7 @@ function Form({ data, values, chosen, choose }) {
     [t("Kind"), isSpare ? t("Spare") : kindLabel(kind)],
     [t("Image"), release ? `${release.distribution.title} ${release.version}` : image && marked(image)],
     [t("Size"), flavorSize(size)],
+    [t("Replicated"), values.replicated && t("Yes")],
     [t("Network"), lan ? t("LAN") : t("Private")],
     [t("SSH key"), kind !== OCI && (key || t("None"))],
     [t("Shares"), values.shares.map(nameOf).join(", ")],

@@ -7,7 +7,7 @@ import { html, useEffect, useState } from "../view.js";
 import { loaded, Screen } from "../widgets.js";
 import { Operations, useOperations } from "../workflows.js";
 import { cellOf, useCells } from "./cells.js";
-import { serverKind, useDrivers } from "./server/drivers.js";
+import { isReplicated, serverKind, useDrivers } from "./server/drivers.js";
 import { useExits } from "./server/exits.js";
 import { offeredFor, offeredForAll } from "./server/operations.js";
 import { addressesOf, hostOf, labelOf, ServerLink, Status } from "./server/status.js";
@@ -56,6 +56,7 @@ function List({ all, updateColumn }) {
     { title: t("Status"), text: (one) => labelOf(one, exitsOf(one)), cell: (one) => html`<${Status} server=${one} exits=${exitsOf(one)} />` },
     updateColumn,
     { title: t("Kind"), class: "wide", cell: serverKind },
+    all.some(isReplicated) && { title: t("Replicated"), class: "wide", cell: (one) => (isReplicated(one) ? t("Yes") : t("No")) },
     { title: t("Addresses"), class: "wide", cell: (one) => addressesOf(one).join(", ") },
     usageColumn(t("CPU"), usage, "cpu_percent", percent, size(({ vcpus }) => `${vcpus} vCPU`)),
     usageColumn(t("Memory"), usage, "memory_mib", mib, size(({ ram }) => mib(ram))),
@@ -72,7 +73,7 @@ function List({ all, updateColumn }) {
   return html`<${Table} label=${t("Servers")} columns=${columns} rows=${all} toolbar=${toolbar} keywords=${keywords} empty=${empty} />`;
 }
 
-const RunningOperations = () => html`<${Operations} of=${useOperations("copy-server", "migrate-server", UPDATE)} />`;
+const RunningOperations = () => html`<${Operations} of=${useOperations("copy-server", "migrate-server", "replicate-server", UPDATE)} />`;
 
 export default function Servers({ words: [id, ...words] }) {
   const state = servers.use();

@@ -53,6 +53,7 @@ function choicesFor(option, value, data, { kinds, kind }) {
     disk: () => ({ flavor: CUSTOM, disk: sizeIn("G", text) }),
     network: () => ({ network: text === "none" ? text : named(data.networks, text)?.id }),
     lan: () => ({ lan: true }),
+    replicated: () => data.canReplicate && { replicated: true },
     key: () => ({ key: text === "none" ? "" : data.keys.find((one) => one === text) }),
     "user-data": () => ({ userData: textOf(text) }),
     expires: () => /^\d+ ?[smhdw]$/.test(text) && { hours: String((parseInt(text, 10) * SECONDS[text.at(-1)]) / 3600) },

@@ -3,8 +3,8 @@ import { compute, may, network, nova0, volume } from "../../api.js";
 import { FieldError, toast } from "../../dialog.js";
 import { base64, byName, EXPIRES_AT, expiry, nameOf, quoted } from "../../format.js";
 import { t } from "../../language.js";
-import { bootableImages, bySize, flavorOfSize, isOwn, MOUNT, mountProperties, startProperties } from "../server/choices.js";
-import { canRun, CONTAINER, hasHosts, imageKind, imageSupports, INSTANT, INSTANT_PROPERTY, isEnabled, modeOf, mountsVolumes, OCI, readDrivers, runsOci, VM } from "../server/drivers.js";
+import { bootableImages, bySize, flavorOfSize, hasReplicatedStorage, isOwn, MOUNT, mountProperties, startProperties } from "../server/choices.js";
+import { canRun, CONTAINER, hasHosts, imageKind, imageSupports, INSTANT, INSTANT_PROPERTY, isEnabled, modeOf, mountsVolumes, OCI, readDrivers, REPLICATED_PROPERTY, runsOci, VM } from "../server/drivers.js";
 import { featureOf, isFree, listShares, mayBeReadOnly } from "../shares.js";
 import { isShareable } from "../volumes.js";
 import { download, imageOf, listDistributions, shortName } from "./distributions.js";
@@ -18,7 +18,7 @@ const LARGE_IMAGE_BYTES = 32 * 1024 ** 2; // A larger OCI image gets the default
 const NOT_DOWNLOADED = { min_ram: 512, min_disk: 10 }; // These values suit every known distribution.
 
 export async function readChoices(imageId) {
-  const [images, distributions, flavors, networks, { keypairs }, { lan }, volumes, shares, profiles] = await Promise.all([
+  const [images, distributions, flavors, networks, { keypairs }, { lan }, volumes, shares, profiles, canReplicate] = await Promise.all([
     bootableImages(imageId),
     listDistributions(),
     compute.list("/flavors/detail", "flavors"),
@@ -28,6 +28,7 @@ export async function readChoices(imageId) {
     volume.list("/volumes/detail", "volumes"),
     listShares(),
     nova0.list("/profiles", "profiles"),
+    hasReplicatedStorage(),
     readDrivers(),
   ]);
   const users = volumes.some((one) => one.status === "in-use") ? await compute.list("/servers/detail", "servers") : [];
@@ -41,6 +42,7 @@ export async function readChoices(imageId) {
     volumes: byName(volumes.filter((one) => one.status === "available" || isShareable(one, users))),
     shares: shares.filter(isOwn),
     profiles,
+    canReplicate,
   };
 }
 
@@ -104,7 +106,9 @@ export function withDefaults(data, chosen, servers) {
   const shares = offeredShares.flatMap((share) => (chosen.shares ?? []).filter(({ id }) => id === share.id)
     .map(({ path, readOnly }) => ({ ...share, path: isContainer ? path : "", readOnly: readOnly && mayBeReadOnly(share) })));
   const hasVolumes = kind !== INSTANT && imageSupports(needs, "volumes");
-  const canBootFromVolume = hasVolumes && !isIso(image) && !isContainer; // A root file system is not a disk.
+  const canReplicate = data.canReplicate && hasVolumes && !isIso(image);
+  const replicated = Boolean(chosen.replicated) && canReplicate;
+  const canBootFromVolume = hasVolumes && !isIso(image) && !isContainer && !replicated; // A root file system is not a disk.
   const onVolume = Boolean(chosen.onVolume) && canBootFromVolume;
   const fitting = data.flavors.filter((one) => fits(one, needs, onVolume));
   const isLarge = release || (kind === OCI && image?.size >= LARGE_IMAGE_BYTES);
@@ -121,6 +125,8 @@ export function withDefaults(data, chosen, servers) {
     isSpare,
     hasVolumes,
     canBootFromVolume,
+    canReplicate,
+    replicated,
     isContainer,
     hasMountPaths: mountsVolumes(modeOf(needs)),
     offeredShares,
@@ -193,6 +199,7 @@ export async function launch(data, values, form, reportDownload) {
   if (count > 1) Object.assign(server, { min_count: count, max_count: count, return_reservation_id: true });
   if (form.hours) metadata[EXPIRES_AT] = expiry(new Date(Date.now() + form.hours * 3600e3));
   if (instantValue(values)) metadata[INSTANT_PROPERTY] = instantValue(values);
+  if (values.replicated) metadata[REPLICATED_PROPERTY] = "true";
   const hints = values.shares.length ? { share: values.shares.map(shareHint) } : undefined;
   const created = await compute.post("/servers", { server, "os:scheduler_hints": hints });
   const ids = (count > 1 ? await compute.list("/servers", "servers", created) : [created.server]).map((one) => one.id);
@@ -216,11 +223,11 @@ async function connectToLan(id) {
 /** Returns a duration for --expires, which takes a whole number of up to five digits. */
 const durationOf = (hours) => (hours % 1 && hours < 1000 ? `${Math.round(hours * 60)}m` : `${Math.min(Math.round(hours), 99_999)}h`);
 
-/** Returns the options of `nova0 launch` for the expiry, the shares, the start order and an OCI container, whose variables are in a file. */
-export function extraOptions({ kind, hours, shares, startOrder, startDelay, env, command, restart }) {
-  const all = { expires: hours && durationOf(hours), share: shares.map(shareHint), "start-order": startOrder, "start-delay": startDelay };
+/** Returns the options of `nova0 launch` for the expiry, the shares, replication, the start order and an OCI container, whose variables are in a file. */
+export function extraOptions({ kind, hours, shares, replicated, startOrder, startDelay, env, command, restart }) {
+  const all = { expires: hours && durationOf(hours), share: shares.map(shareHint), replicated, "start-order": startOrder, "start-delay": startDelay };
   if (kind === OCI) Object.assign(all, { "env-file": env && "app.env", command, restart });
-  return Object.fromEntries(Object.entries(all).filter(([, value]) => value.length));
+  return Object.fromEntries(Object.entries(all).filter(([, value]) => value === true || value.length));
 }
 
 export const optionWords = (options) =>
@@ -232,19 +239,20 @@ export function commands(values, images) {
   const login = isSpare ? "--spare" : kind !== OCI && `--key ${quoted(key || "none")}`;
   const more = [login, ...optionWords({ ...extraOptions(values), ...(kind === OCI && launchOptions(values.program)) })].filter(Boolean).join(" ");
   const instant = instantValue({ kind, isSpare, image });
+  const properties = { ...(instant && { [INSTANT_PROPERTY]: instant }), ...(values.replicated && { [REPLICATED_PROPERTY]: "true" }) };
   const [imageId, flavorId, isNamed] = [image?.id ?? (release ? shortName(release, images) : "IMAGE"), flavor?.id ?? "FLAVOR", isNetworkId(networkId)];
   const nic = isNamed ? `--network ${networkId}` : `--nic ${networkId}`;
   const sized = flavor ? `--flavor ${quoted(flavorId)}` : `--cpus ${Number(size.vcpus)} --memory ${Number(size.ram)}M --disk ${Number(size.disk)}G`;
   const text = JSON.stringify;
   return {
-    openstack: [`openstack server create --image ${imageId}${rootGib ? ` --boot-from-volume ${rootGib}` : ""} \\\n  --flavor ${quoted(flavorId)} ${nic}${instant && ` --property ${INSTANT_PROPERTY}=${instant}`}${key && ` --key-name ${quoted(key)}`} \\\n  ${quoted(name)}`],
+    openstack: [`openstack server create --image ${imageId}${rootGib ? ` --boot-from-volume ${rootGib}` : ""} \\\n  --flavor ${quoted(flavorId)} ${nic}${Object.entries(properties).map((one) => ` --property ${one.join("=")}`).join("")}${key && ` --key-name ${quoted(key)}`} \\\n  ${quoted(name)}`],
     nova0: rootGib ? ["# For nova0 launch, use a flavor with nova0:root_on_volume=true"] : [`nova0 launch ${sized} ${more}${instant === "true" ? " --instant" : ""}${lan ? " --lan" : ""} \\\n  ${networkId === "auto" ? "" : `--network ${networkId} \\\n  `}${imageId} ${quoted(name)}`],
     python: [
       "cloud.compute.create_server(",
       `    name=${text(name)}, flavor_id=${text(flavorId)},${key && ` key_name=${text(key)},`}`,
       rootGib ? `    block_device_mapping=[${text(rootVolume(imageId, rootGib))}],` : `    image_id="${imageId}",`,
       `    networks=${isNamed ? `[{"uuid": "${networkId}"}]` : text(networkId)},`,
-      ...(instant ? [`    metadata=${text({ [INSTANT_PROPERTY]: instant })},`] : []),
+      ...(Object.keys(properties).length ? [`    metadata=${text(properties)},`] : []),
       ")",
     ],
   };

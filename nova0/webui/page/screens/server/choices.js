@@ -1,5 +1,5 @@
 // The images and sizes that the forms offer for a server.
-import { image, may, nova0, session, unlessGone } from "../../api.js";
+import { image, may, nova0, session, unlessGone, volume } from "../../api.js";
 import { FieldError } from "../../dialog.js";
 import { byName, nameOf, time } from "../../format.js";
 import { t } from "../../language.js";
@@ -64,3 +64,6 @@ export const startFields = (metadata = {}) => [
 
 /** Returns the server properties for the values of `startFields`. An empty field gives undefined, which JSON omits. */
 export const startProperties = ({ startOrder, startDelay }) => ({ [START_ORDER]: startOrder || undefined, [START_DELAY]: startDelay || undefined });
+
+export const hasReplicatedStorage = async () =>
+  (await volume.list("/types", "volume_types")).some((one) => one.name === "replicated" && /true/i.test(one.extra_specs?.replication_enabled ?? ""));

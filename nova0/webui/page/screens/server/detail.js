@@ -109,7 +109,7 @@ export function Server({ id, words: [tab = "", ...words] }) {
   const troubles = useData([{ kind: "servers", id }, "hosts"], () => nova0.get("/troubles")).data?.troubles ?? [];
   const exits = useExits()({ id });
   const cells = useCells();
-  const running = useOperations("copy-server", "migrate-server", UPDATE);
+  const running = useOperations("copy-server", "migrate-server", "replicate-server", UPDATE);
   useDrivers();
   return loaded(state, (found) => {
     if (!found) {

@@ -6,6 +6,8 @@ import { hostOf } from "./status.js";
 
 export const [VM, CONTAINER, INSTANT, OCI] = ["hvm", "exe", "instant", "oci"]; // The first two are values of hw_vm_mode.
 export const INSTANT_PROPERTY = "nova0:instant";
+export const REPLICATED_PROPERTY = "nova0:replicated";
+export const isReplicated = (server) => server.metadata?.[REPLICATED_PROPERTY] === "true";
 let drivers = [];
 
 export async function readDrivers() {

@@ -7,8 +7,8 @@ import { holding, servers as allServers } from "../../live.js";
 import { html } from "../../view.js";
 import { startOperation } from "../../workflows.js";
 import { listShares, whyPinned } from "../shares.js";
-import { bootableImages, flavorOfSize, imageOptions, sizeFields, startFields, startProperties } from "./choices.js";
-import { imageKind, isOci, isSpare, supports } from "./drivers.js";
+import { bootableImages, flavorOfSize, hasReplicatedStorage, imageOptions, sizeFields, startFields, startProperties } from "./choices.js";
+import { imageKind, isOci, isReplicated, isSpare, supports } from "./drivers.js";
 import { SNAPSHOT_STATES, takeSnapshot } from "./snapshots.js";
 import { hostOf, neverStarted, taskOf, volumesOf } from "./status.js";
 import { dataLoss, readApplication, update } from "./updates.js";
@@ -69,6 +69,18 @@ function rename([server]) {
       if (name !== server.name) refuseTaken(name, server);
       return compute.put(`/servers/${server.id}`, { server: { name } });
     },
+  });
+}
+
+async function changeReplication([server]) {
+  const replicated = !isReplicated(server);
+  if (replicated && !(await hasReplicatedStorage())) throw new Error(t("This cloud has no replicated storage. An administrator can enable the Ceph add-on."));
+  ask({
+    title: replicated ? t("Replicate") : t("Stop replicating"),
+    text: replicated ? t("Three hosts store the disks, and the server starts on another host if its own fails. Small writes are slower.") : t("The disks move to the server's host, and are lost if that host is."),
+    fields: [server.status === "ACTIVE" && { name: "restart", label: t("Stop the server while its disks are copied, if that is necessary"), type: "checkbox", initial: true }],
+    confirm: replicated ? t("Replicate") : t("Stop replicating"),
+    run: ({ restart }) => startOperation("replicate-server", { server_id: server.id, replicated, restart: Boolean(restart) }),
   });
 }
 
@@ -218,6 +230,8 @@ function operations() {
     { label: t("Take a snapshot"), needs: "server_snapshots", states: SNAPSHOT_STATES, run: takeSnapshot },
     { label: t("Save as an image"), needs: "snapshot", states: whole, run: saveAsImage },
     { label: t("Copy the server"), needs: "snapshot", states: whole, when: (one) => one.tenant_id === session.value?.project.id, run: copy },
+    { label: t("Replicate"), states: "ACTIVE SHUTOFF", when: (one) => !isReplicated(one) && one.tenant_id === session.value?.project.id, run: changeReplication },
+    { label: t("Stop replicating"), states: "ACTIVE SHUTOFF", when: (one) => isReplicated(one) && one.tenant_id === session.value?.project.id, run: changeReplication },
     { label: t("Resize"), needs: "resize", states: "ACTIVE SHUTOFF", run: resize },
     { label: t("Update"), states: "ACTIVE SHUTOFF", when: (one) => isOci(one) && one.tenant_id === session.value?.project.id, run: async ([one]) => update(one, await readApplication(one)) },
     { label: t("Rebuild"), needs: "rebuild", states: "ACTIVE ERROR SHUTOFF", tone: "destructive", run: rebuild },
