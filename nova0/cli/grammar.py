@@ -15,7 +15,10 @@ _ALIASES = {
     "server list": "ps",
     "server create": "launch",
     "server delete": "rm",
-    **{f"server {verb}": verb for verb in (*_SERVER_VERBS.split(), "set", "update", "start-order", "import", "export")},
+    **{
+        f"server {verb}": verb
+        for verb in (*_SERVER_VERBS.split(), "set", "update", "replicate", "start-order", "import", "export")
+    },
     **{f"{noun} list": noun for noun in ("network", "flavor", "backup-plan", "cert")},
     **{f"{noun} list": f"{noun}s" for noun in ("host", "agent", "controller", "guest", "volume backup")},
     **{f"host {verb}": verb for verb in ("drain", "undrain", "fence", "evict", "token")},

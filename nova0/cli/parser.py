@@ -39,8 +39,8 @@ GROUPS = {  # `nova0 help` shows the commands in this order.
     "Basic commands": "up launch ps list run show shell exec cp ssh ui page expose log start stop restart rm help",
     "Resources": " ".join(grammar.NOUNS),
     "Consoles": "console vnc screenshot",
-    "Server management": "rename copy set update resize rebuild rescue unrescue cdrom shelve unshelve expire "
-    "start-order import export",
+    "Server management": "rename copy set update resize replicate rebuild rescue unrescue cdrom shelve unshelve "
+    "expire start-order import export",
     "Migration and evacuation": "migrate rebalance drain undrain fence evacuate-host",
     "Cluster management": "hosts token join client login logout agents doctor down leave destroy enable evict guests "
     "store restore status upgrade-check",
@@ -66,6 +66,7 @@ ABOUT = {  # verbs that are nothing without a second word
 }
 # A newer flag begins like each of these flags. Their abbreviations still work, down to the one given here.
 KEPT_ABBREVIATIONS = {
+    "nova0 addon enable": {"--help": "--h"},
     "nova0 backup prune": {"--keep": "--k"},
     "nova0 backup-plan add": {"--debug": "--d", "--keep": "--k", "--tag": "--t"},
     "nova0 backup-plan set": {"--at": "--a"},

@@ -52,7 +52,8 @@ from nova0.objects.volume import Pool
 # 10: DNS zones.
 # 11: volumes as CDs, blank disks with XFS.
 # 12: exposed UDP ports and listening addresses, complete logs.
-SERVICE_VERSION = 12
+# 13: self-fencing of replicated servers without self_fence_s.
+SERVICE_VERSION = 13
 
 # The controller lists this as the `what` of a Trouble for a host with which it has no protocol in common.
 INCOMPATIBLE_VERSION = "incompatible version"

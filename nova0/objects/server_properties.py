@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from nova0.objects import mount_path
+from nova0.objects.instance import REPLICATED_PROPERTY
 from nova0.objects.share import is_mount_point
 
 START_ORDER, START_DELAY = "nova0:start_order", "nova0:start_delay"
@@ -38,7 +39,7 @@ def check(metadata: dict[str, str]) -> None:
             raise ValueError(f"{key} takes no mount options{advice}")
         if key.startswith(MOUNT) and not is_mount_point(mount_path.without_final_slash(value)):
             raise ValueError(f"{key} must be an absolute path such as /srv/data")
-        if key.startswith((NO_COPY, READ_ONLY)) and value not in ("true", "false"):
+        if (key.startswith((NO_COPY, READ_ONLY)) or key == REPLICATED_PROPERTY) and value not in ("true", "false"):
             raise ValueError(f"{key} must be true or false")
         if key == BOOT_TEST and value not in ("required", "optional"):
             raise ValueError(f"{key} must be required or optional")

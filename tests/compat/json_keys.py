@@ -177,6 +177,7 @@ def _servers(cli: Scenario) -> None:
     cli.each("""
         launch tiny web --host lab1
         launch tiny db --host lab1
+        replicate db --off
         ps --all
         ps --local
         list
@@ -262,7 +263,7 @@ def _servers(cli: Scenario) -> None:
         secret rm web --yes
     """)
     _logins(cli)
-    cli.json("undrain lab2")
+    cli.each("undrain lab2\nundrain lab2 --move-back")
     cli.json(f"cert revoke {cli.json('cert')[0]['serial']}")
     cli.json(f"firewall rm {cli.json('firewall add web 443')['id']}")
     done = next(one["id"] for one in cli.json("operation list") if one["kind"] == "drain")
@@ -357,6 +358,19 @@ def _addons(cli: Scenario) -> None:
     with mock.patch.multiple(addons, _download=mock.Mock(), administrator=mock.Mock(), listed=lambda _: [running]):
         cli.each("addon install heat\naddon enable heat")
     cli.json("addon disable heat")
+    _ceph(cli)
+
+
+def _ceph(cli: Scenario) -> None:
+    """Run the commands against the status of a finished change, because simulated hosts run no Ceph."""
+    from nova0.cli.cluster import ceph
+    from nova0.controller.ceph.status import Disk, Status
+
+    disk = Disk("id", "lab1", "", 4 << 30, 0, True, "ready", True, "16.2.15", "")._asdict()
+    status, admin = Status("running", data="safe", capacity_gb=3)._asdict() | {"disks": [disk]}, mock.Mock()
+    admin().ask().json.return_value = {"warnings": []}
+    with mock.patch.multiple(ceph, administrator=admin, fetch=lambda _: status):
+        cli.each("ceph status\nceph add lab1\nceph replace lab1 --yes\nceph rm lab1 --yes\nceph grow 8G\nceph restart")
 
 
 def _directory(cli: Scenario) -> None:

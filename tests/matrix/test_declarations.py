@@ -23,6 +23,7 @@ NEEDS_CD = "It needs a server with a CD drive."
 OTHER_KINDS = {
     NO_SERVER: "cache-images create-class import-image volume.manage_existing volume.upload",
     "It works on a whole project.": "empty reset purge",
+    "It needs the Ceph add-on.": "replicate-server",
     "It needs a second cloud.": "cell_boot cell_move cell_snapshot",
     "It needs a server that boots from a volume.": "volume.reimage save_volumes",
     "It starts a temporary server from a backup, and leaves the original alone.": "boot-test",

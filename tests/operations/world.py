@@ -232,7 +232,7 @@ class World(Client):
         return set(self.machines[host].connectors.connected())
 
     def exports(self) -> list[tuple[str, str]]:
-        pools = [self.machines[name].volumes.drivers["fake"] for name in HOSTS if name in self.machines]
+        pools = [one for name in HOSTS if name in self.machines for one in self.machines[name].volumes.drivers.values()]
         return [(id, export.host) for pool in pools for id, one in pool.volumes.items() for export in one.exports]
 
     def _instrument(self, patch: pytest.MonkeyPatch) -> None:

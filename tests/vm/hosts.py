@@ -16,6 +16,7 @@ from nova0.host.features import slots
 from nova0.host.network.dnsmasq import Dhcp
 from nova0.host.virt.libvirt.driver import LibvirtDriver
 from nova0.host.virt.libvirt.own_daemon import OwnDaemon
+from tests import small_disk
 from tests.waiting import wait_until
 
 _CLONE_NEWNET = 0x40000000
@@ -76,7 +77,7 @@ class Host:
         self._cache = cache
         if cache is not None and cache.is_dir():
             shutil.copytree(cache, self.state_dir / "libvirt" / "cache")
-        self._switch = switch
+        self._switch, self._disk = switch, None
         self._connect()
 
     def _connect(self) -> None:
@@ -96,6 +97,19 @@ class Host:
         run("ip", "-n", self.namespace, "link", "set", "up0", "up")
         run("ip", "-n", self.namespace, "route", "add", "default", "via", "10.77.0.1")
 
+    def use_own_disk(self, size_mb: int) -> None:
+        """Move the state directory to a file system whose unflushed writes `power_cut` discards."""
+        aside = self.state_dir.rename(self.state_dir.with_suffix(".aside"))
+        self._disk = small_disk.Disk(self.state_dir, size_mb)
+        shutil.copytree(aside, self.state_dir, dirs_exist_ok=True)
+        shutil.rmtree(aside)
+        self.state_dir.chmod(0o755)
+        run("sync", "--file-system", str(self.state_dir))
+
+    def set_link(self, *, is_connected: bool) -> None:
+        master = ("master", "br0") if is_connected else ("nomaster",)
+        run("ip", "-n", self._switch.namespace, "link", "set", f"p{self.number}", *master)
+
     def power_cut(self) -> None:
         """Kill all processes, also those of guests, and leave an empty namespace as after a reboot."""
         run("ip", "-n", self._switch.namespace, "link", "del", f"p{self.number}")
@@ -103,8 +117,12 @@ class Host:
         while found := self._processes(pids) - pids:
             pids |= found
             _signal(found, signal.SIGSTOP)
+        if self._disk:
+            self._disk.discard_cache()
         _signal(pids, signal.SIGKILL)
         wait_until(lambda: not self._processes(set()), "the host's processes have ended")
+        if self._disk:
+            self._disk.mount_again()
         run("ip", "netns", "del", self.namespace)
         for path in self.state_dir.glob("instances-records/boot-id"):
             path.write_text("another boot")
@@ -167,4 +185,6 @@ class Host:
         for slot in slots.owned_by(self.state_dir / "networks").values():
             slot.release()
         subprocess.run(["ip", "netns", "del", self.namespace], check=False)
+        if self._disk:
+            self._disk.remove()
         shutil.rmtree(self.state_dir, ignore_errors=True)

@@ -47,9 +47,10 @@ exec s6-setuidgid abc sh -c 'echo "$(id -u):$(id -g) $TZ" >/config/index.html; e
 """
 
 
-def build(directory):
-    """Return the images by name. They stay in the directory, and a later call finds them there."""
+def build(directory, *names):
+    """Return these images, or all, by name. They stay in the directory, and a later call finds them there."""
     builders = {"nginx": _nginx, "postgres": _postgres, "s6": _s6}
+    builders = {name: builders[name] for name in names or builders}
     for name, builder in builders.items():
         if not (directory / name / "done").exists():
             shutil.rmtree(directory / name, ignore_errors=True)

@@ -4,6 +4,7 @@ Example:
     $ nova0 addon list
     NAME  VERSION  STATUS   DETAIL
     heat  27.0.1   running  3 stacks
+    ceph  -        running  see `nova0 ceph status`
 """
 
 import argparse
@@ -22,7 +23,6 @@ def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cluster import addons
 
     found = addons.listed(administrator(args, "add-ons"))
-    rows = [
-        [one["name"], one["version"], one["status"], one["error"] or counted(one["stacks"], "stack")] for one in found
-    ]
+    details = {"heat": counted(found[0]["stacks"], "stack"), "ceph": "see `nova0 ceph status`"}
+    rows = [[one["name"], one["version"] or "-", one["status"], one["error"] or details[one["name"]]] for one in found]
     return Result(found, Rows(["NAME", "VERSION", "STATUS", "DETAIL"], rows, "no add-ons"))

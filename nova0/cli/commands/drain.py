@@ -43,6 +43,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.cloud import workflows
+    from nova0.cli.cluster import ceph
     from nova0.cli.operations import moving
     from nova0.cli.servers import host_dependencies
     from nova0.cli.servers.acting import Outcome
@@ -60,6 +61,7 @@ def run(args: argparse.Namespace) -> int:
     # A server that has stayed would be advised to move its volume to the drained host.
     host_dependencies.warn(cloud, about={args.host, *(one["id"] for one in operation["results"] if not one["error"])})
     workflows.check(cloud, operation)
+    ceph.warn_before_shutdown(cloud, args.host)
     if not args.json:
         print(f"{args.host} is empty: run `nova0 undrain {args.host}` to enable scheduling again")
     return 0

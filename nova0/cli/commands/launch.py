@@ -27,6 +27,9 @@ creates the template. A server that cannot be cloned boots normally, and the com
 --spare adds a paused clone to the project's warm pool instead of starting a server. A later --instant launch with the
 same image, flavor and network takes that clone, and the pool gets a new one.
 
+--replicated keeps the server's disks in the storage of the Ceph add-on. The server then starts on another host if its
+own fails, but its small writes are slower.
+
 If a server already has NAME, the command warns and creates a second one. With --if-missing, it reports the existing
 server instead, without comparing or changing it.
 
@@ -106,6 +109,7 @@ def configure_server(parser: argparse.ArgumentParser) -> None:
     """Add the options that a profile can store. They have no defaults, so that an explicit option can be detected."""
     parser.add_argument("--container", action="store_true", help="start a container instead of a virtual machine")
     parser.add_argument("--instant", action="store_true", help="clone the server from a booted template")
+    parser.add_argument("--replicated", action="store_true", help="keep three copies, and survive the loss of a host")
     parser.add_argument("--flavor", metavar="FLAVOR", help="flavor (default: the smallest that fits the image)")
     sizes.configure(parser)
     parser.add_argument("--network", metavar="NETWORK", help="network, or none for no network (default: private)")

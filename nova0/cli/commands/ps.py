@@ -6,6 +6,8 @@ controller's machine.
 
 In a cloud with cells, CELL shows the cell of each server. The servers of an unreachable cell show UNKNOWN.
 
+REPLICATED appears if a server has its disks in the replicated storage, and is evacuated when its host fails.
+
 RESTARTS and LAST EXIT appear if the program of a container has exited since the server was started. They show how
 often its restart policy has started it again, and the exit status. HEALTH shows the result of its health check.
 
@@ -58,6 +60,7 @@ def _servers(args: argparse.Namespace) -> Result:
     from nova0.cli.machine import settings
     from nova0.cli.servers import exits, host_view, platforms, servers
     from nova0.controller.auth import expiry as times
+    from nova0.objects.instance import is_replicated, opts_in
 
     state_path = settings.folder(args)
     cloud = Cloud.named(state_path=state_path)
@@ -87,6 +90,7 @@ def _servers(args: argparse.Namespace) -> Result:
             "addresses": servers.addresses(server),
             "age_s": host_view.age_s(server["created"]),
             "expires_at": times.of(server.get("metadata") or {}),
+            "replicated": is_replicated(metadata := server.get("metadata") or {}) and opts_in(metadata, True),
             "fault": (server.get("fault") or {}).get("message"),
             "reason": None,
             **exits.fields(exited.get(server["id"], {})),
@@ -122,6 +126,8 @@ def _print_servers(rows: list[dict[str, Any]], *, has_cells: bool, has_updates: 
     titles = ["NAME", "STATUS", *(["CELL"] if has_cells else []), "HOST", "HOST STATE", "ADDRESS", "AGE"]
     has_exits = any(row["restarts"] or row["last_exit_status"] for row in rows)
     has_health = any(row["health"] for row in rows)
+    has_replicated = any(row["replicated"] for row in rows)
+    titles += ["REPLICATED"] * has_replicated
     show_table(
         titles + ["HEALTH"] * has_health + ["RESTARTS", "LAST EXIT"] * has_exits + ["UPDATE"] * has_updates,
         [
@@ -133,6 +139,7 @@ def _print_servers(rows: list[dict[str, Any]], *, has_cells: bool, has_updates: 
                 row["host_state"] or "-",
                 " ".join(row["addresses"]) or "-",
                 age(row["age_s"]),
+                *["yes" if row["replicated"] else "no"] * has_replicated,
                 *[row["health"] if row["health"] and row["status"] == "ACTIVE" else "-"] * has_health,
                 *["-" if row[key] is None else str(row[key]) for key in ("restarts", "last_exit_status") if has_exits],
                 *[row["update"] or "-"] * has_updates,

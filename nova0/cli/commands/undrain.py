@@ -1,6 +1,7 @@
 """Enable a drained or disabled host for servers and volumes again.
 
-Servers and volumes that were moved away are not moved back. A drain that is still running stops.
+A drain that is still running stops. With --move-back, the servers that the last drain moved return with their volumes.
+Those that the drain had to restart are restarted again.
 
 Example:
     $ nova0 undrain lab2
@@ -16,10 +17,11 @@ JSON = True
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("host", metavar="HOST", help="host name, as shown by `nova0 agents`")
+    parser.add_argument("--move-back", action="store_true", help="bring back the servers that the drain moved")
 
 
 def run(args: argparse.Namespace) -> Result:
-    from nova0.cli.operations import moving
+    from nova0.cli.operations import moving, moving_back
     from nova0.cli.volumes import migrating
 
     cloud = moving.administrator(args)
@@ -27,7 +29,12 @@ def run(args: argparse.Namespace) -> Result:
     moving.set_service(cloud, args.host, "enable")
     migrating.enable_pools(cloud, args.host)
     when = f" after `nova0 fence --undo {args.host}`" if service["forced_down"] else ""
+    shown, code = {"host": args.host, "state": service["state"], "fenced": service["forced_down"]}, 0
+    if args.move_back:
+        moves = moving.report(args, moving_back.outcomes(cloud, args.host))
+        shown["servers"], code = moves.value, moves.code
     return Result(
-        {"host": args.host, "state": service["state"], "fenced": service["forced_down"]},
+        shown,
         f"{args.host} accepts servers again{when or ('' if service['state'] == 'up' else ' once it is up')}",
+        code=code,
     )

@@ -37,6 +37,7 @@ from nova0.disk_image.layout import ROOT_TAR
 from nova0.objects import oci
 from nova0.objects.capabilities import CONTAINER, vm_mode
 from nova0.objects.image import WARNING_PROPERTY
+from nova0.objects.instance import REPLICATED_PROPERTY
 from nova0.objects.instant import SERVER_PROPERTY, SPARE, SSH_READY_NOTE
 from nova0.objects.server_properties import START_DELAY, START_ORDER, for_mount
 from nova0.objects.share import NESTING
@@ -75,6 +76,8 @@ def create(
     """
     if getattr(args, "instant", False) and args.container:
         raise Failure("--instant cannot be combined with --container: only virtual machines can be cloned", code=2)
+    if is_replicated := getattr(args, "replicated", False):
+        _refuse(args, ("instant", "spare"), "--replicated")
     if is_spare := getattr(args, "spare", False):
         _refuse(args, ("container", "lan", "key", "user_data", "cell", "wait"), "--spare")
     given, images = sizes.requested(args), list(cloud.pages("image", "/images", "images"))
@@ -131,6 +134,8 @@ def create(
         body["metadata"] = {EXPIRES_AT: args.expires}
     if is_spare or getattr(args, "instant", False):
         body.setdefault("metadata", {})[SERVER_PROPERTY] = SPARE if is_spare else "true"
+    if is_replicated:
+        body.setdefault("metadata", {})[REPLICATED_PROPERTY] = "true"
     for name, option in ((START_ORDER, "start_order"), (START_DELAY, "start_delay")):
         if (value := getattr(args, option, None)) is not None:
             body.setdefault("metadata", {})[name] = str(value)

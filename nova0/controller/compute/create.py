@@ -30,13 +30,14 @@ from nova0.controller.image import boot_image
 from nova0.controller.network import groups, requested
 from nova0.controller.quota import check
 from nova0.controller.servers import block_devices, server_actions
-from nova0.controller.volume.servers import blank_disks
+from nova0.controller.volume.servers import blank_disks, replication
 from nova0.controller.volume.servers import life as volumes
 from nova0.objects import fields, instant, numa, oci
+from nova0.objects.ceph import POOL
 from nova0.objects.devices import device_path
 from nova0.objects.flavor import Flavor
 from nova0.objects.image import ImageRef
-from nova0.objects.instance import Cdrom, Keypair, RootVolume
+from nova0.objects.instance import Cdrom, Keypair, RootVolume, is_replicated
 from nova0.objects.instance_profile import MetadataOptions
 from nova0.objects.server_spec import ServerSpec
 from nova0.objects.states import TaskState, VmState
@@ -116,6 +117,8 @@ def boot(context: RequestContext, wanted: Wanted, route: CellRoute | None = None
     if flavor.root_gb < wanted.min_root_gb:
         flavor = msgspec.structs.replace(flavor, root_gb=wanted.min_root_gb)
     origin, devices = _disks(context, wanted, flavor)
+    if is_replicated(wanted.metadata):
+        devices = _replicated(origin, devices, route)
     for device in devices if route else ():  # The images of new volumes are copied to the cell without another check.
         if device.get("source_type") == "image":
             boot_image.ref(device["uuid"], context)
@@ -209,6 +212,8 @@ def boot(context: RequestContext, wanted: Wanted, route: CellRoute | None = None
             instance_actions.begin("cell_boot", uuid, context, data | {"is_admin": context.is_admin})
         else:
             volumes.reserve_all(uuid, devices, context, multiattach=wanted.multiattach, bus=hardware.disk_bus)
+            if is_replicated(wanted.metadata):
+                replication.refuse(replication.ties(row))
             batch = {"batch": reservation, "at_least": min(wanted.at_least, count)} if count > 1 else {}
             instance_actions.begin("boot", uuid, context, batch)
         rows.append(row)
@@ -236,12 +241,29 @@ def _disks(
                 inherited = [one for one in devices if one not in wanted.devices]
             volumes.check_named_by(image.id, inherited, context)
         if not devices or devices[0]["destination_type"] == "local":
-            if not (root := volumes.root_on_volume(flavor, image)):
+            if not (root := volumes.root_on_volume(flavor, image, is_required=is_replicated(wanted.metadata))):
                 return image, devices
             devices = [root, *devices[1:]]
     if devices[0].get("uuid") in wanted.resource_sites:  # The cell that has the volume checks it.
         return RootVolume(), devices
     return volumes.root_of(devices[0], context, beside_image=wanted.names_image), devices
+
+
+def _replicated(
+    origin: ImageRef | RootVolume, devices: list[dict[str, Any]], route: CellRoute | None
+) -> list[dict[str, Any]]:
+    """Return the devices with the replicated type for each volume that has no type of its own. Raise ApiError."""
+    if route is None:
+        replication.require_support()
+    if isinstance(origin, ImageRef):
+        raise BadRequest(
+            "A server cannot be replicated while it boots from an ISO: run `nova0 replicate SERVER` later."
+        )
+    is_new = [one["destination_type"] == "volume" and one["source_type"] in ("image", "blank") for one in devices]
+    return [
+        one | {"volume_type": one.get("volume_type") or POOL} if new else one
+        for one, new in zip(devices, is_new, strict=True)
+    ]
 
 
 def flavor_for(context: RequestContext, flavor_id: str) -> Flavor:

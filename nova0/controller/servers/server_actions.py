@@ -19,6 +19,7 @@ from nova0.controller.hooks import Hook
 from nova0.controller.quota import check as quota
 from nova0.controller.servers import driver_support, instances, preconditions
 from nova0.objects import instant, server_properties
+from nova0.objects.instance import REPLICATED_PROPERTY, is_replicated
 from nova0.objects.states import VmState
 
 # It receives the operation's kind, the task's name and the server's ID, and raises Conflict to refuse the task.
@@ -131,6 +132,8 @@ def set_metadata(uuid: str, context: RequestContext, metadata: dict[str, str]) -
     check_metadata(metadata, row.metadata)
     if instant.is_spare(metadata) and not instant.is_spare(row.metadata):
         raise BadRequest(f"{instant.SERVER_PROPERTY}={instant.SPARE} can be set only when a server is created.")
+    if is_replicated(metadata) and not is_replicated(row.metadata):
+        raise BadRequest(f"{REPLICATED_PROPERTY} needs the server's disks to move: run `nova0 replicate {uuid}`.")
     _touch(row, metadata=metadata)
 
 

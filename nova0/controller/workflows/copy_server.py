@@ -31,6 +31,7 @@ from nova0.controller.volume import quotas as volume_quotas
 from nova0.controller.volume.servers import snapshot_images
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow, VolumeSnapshotRow
 from nova0.objects import mount_path, oci, server_properties
+from nova0.objects.instance import REPLICATED_PROPERTY, is_replicated
 from nova0.objects.network.exposed import label
 from nova0.objects.server_spec import ServerSpec
 
@@ -167,7 +168,8 @@ class CopyServer(Workflow[CopyState]):
             multiattach=True,
             zone=spec.zone,
             metadata={server_properties.MOUNT + str(one.tag): mount_path.literal(one.path) for one in mounted}
-            | {server_properties.READ_ONLY + str(one.tag): "true" for one in mounted if one.mounts_read_only},
+            | {server_properties.READ_ONLY + str(one.tag): "true" for one in mounted if one.mounts_read_only}
+            | ({REPLICATED_PROPERTY: "true"} if is_replicated(source.metadata) else {}),
             config_drive=spec.config_drive,
             metadata_options=replace(spec.metadata_options, has_profile=False),
             networks=[{"uuid": id} for id in state.networks] or "none",

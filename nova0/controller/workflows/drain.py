@@ -181,7 +181,7 @@ class Drain(Relocation[DrainState]):
                 f"the volume is {volume.status}. If the database was restored, it may be the only copy of volume "
                 f"{source_id(volume)}; otherwise run `openstack volume delete --force {id}`"
             )
-        if volume.lun:
+        if volume.lun or self.context.store.read(partial(self._has_successor, volume)):
             self.write(lambda: self._hand_over((self.state.label, str(volume.backend))))
             return None
         servers = self.context.store.read(lambda: _servers_of(id))
@@ -197,7 +197,11 @@ class Drain(Relocation[DrainState]):
     def _volumes_of(self, server_id: str) -> list[VolumeRow]:
         """Return the server's volumes whose data this drain has yet to move."""
         condition = "host = ? AND id IN (SELECT volume_id FROM volume_attachment WHERE server_id = ?) ORDER BY name, id"
-        rows = self.context.store.read(lambda: VolumeRow.where(condition, self.state.label, server_id))
+        rows = self.context.store.read(
+            lambda: [
+                one for one in VolumeRow.where(condition, self.state.label, server_id) if not self._has_successor(one)
+            ]
+        )
         tried = {one.id for one in self.state.results}
         return [one for one in rows if not one.lun and one.id not in tried]
 
@@ -219,8 +223,14 @@ class Drain(Relocation[DrainState]):
             raise Failed(f"its new host has not started the {noun}: see `nova0 doctor`")
         return None
 
+    def _has_successor(self, volume: VolumeRow) -> bool:
+        """In a transaction, return whether a reachable host can take over the volume without a copy."""
+        liveness, place = self.context.liveness, (self.state.label, str(volume.backend))
+        successor = takeover.successors(liveness.is_alive, liveness.is_down, leaving=place[0]).get(place)
+        return bool(successor and liveness.is_alive(successor[0]))
+
     def _hand_over(self, place: takeover.Place) -> None:
-        """In a transaction, assign the volumes of an iSCSI pool to another host that has the pool."""
+        """In a transaction, assign the volumes of a shared pool to another host that has the pool."""
         liveness = self.context.liveness
         successor = takeover.successors(liveness.is_alive, liveness.is_down, leaving=place[0]).get(place)
         if successor is None or not liveness.is_alive(successor[0]):

@@ -36,6 +36,7 @@ from nova0.controller.workflows.create_class import ClassState, CreateClass, fin
 from nova0.controller.workflows.drain import Drain, DrainState
 from nova0.controller.workflows.migrate_server import MigrateServer, MigrationState
 from nova0.controller.workflows.purge import Empty, Purge, PurgeState, Reset
+from nova0.controller.workflows.replicate_server import ReplicateServer
 from nova0.controller.workflows.update_application import (
     CRASHED,
     Options,
@@ -139,6 +140,22 @@ def copy_server(caller: Caller, server_id: str, name: str, *, with_volumes: bool
     if source.project_id != caller.project_id:
         raise Conflict(f"{source.name} belongs to another project. Sign in to that project to copy it.")
     return CopyServer.start(caller.context, source, name, with_volumes=with_volumes)
+
+
+@service_call("compute POST /operations/replicate-server", needs="member", resource="server")
+@transactional
+def replicate_server(caller: Caller, server_id: str, *, replicated: bool = True, restart: bool = False) -> OperationRow:
+    """Start to move a server's disks into the replicated storage, or out of it. Return the same one if it runs."""
+    server = instances.get(server_id, caller.context, in_cell=True)
+    if server.cell:
+        raise Conflict(f"{server.name} is in the cell {server.cell}, and servers in cells cannot be converted.")
+    if server.project_id != caller.project_id:
+        raise Conflict(f"{server.name} belongs to another project. Sign in to that project to convert it.")
+    subject = f"replicate:{server.uuid}"
+    is_same = any(ReplicateServer.state_of(one).is_wanted == replicated for one in _unfinished(subject))
+    return _running(ReplicateServer if is_same else None, subject) or ReplicateServer.begin(
+        caller, server, is_wanted=replicated, may_stop=restart
+    )
 
 
 @service_call("compute POST /operations/update-application", needs="member", resource="server")

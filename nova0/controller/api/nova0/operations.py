@@ -23,6 +23,8 @@ from nova0.controller.workflows import service
 _TARGET = v.obj({"project_id": v.NAME, "class": v.NAME})
 _COPY = v.obj({"server_id": v.UUID, "name": v.TITLE, "with_volumes": {"type": "boolean"}}, ["server_id", "name"])
 _MIGRATION = v.obj({"server_id": v.UUID, "host": v.or_null(v.NAME), "cold": {"type": "boolean"}}, ["server_id"])
+_FLAG = {"type": "boolean"}
+_REPLICATION = v.obj({"server_id": v.UUID, "replicated": _FLAG, "restart": _FLAG}, ["server_id"])
 _STUDENT = {
     "user": v.NAME,
     "project": v.NAME,
@@ -83,6 +85,11 @@ def migrate_server(request: Request) -> dict[str, Any]:
 @starts("/operations/copy-server", needs="member", body=_COPY, also=(413,))
 def copy_server(request: Request) -> dict[str, Any]:
     return {"operation": view(service.copy_server(request, **request.body))}
+
+
+@starts("/operations/replicate-server", needs="member", body=_REPLICATION, also=(413,))
+def replicate_server(request: Request) -> dict[str, Any]:
+    return {"operation": view(service.replicate_server(request, **request.body))}
 
 
 @route(

@@ -15,6 +15,7 @@ from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
 from nova0.controller.errors import Conflict, NotFound
 from nova0.controller.servers import driver_support
+from nova0.controller.volume.servers import replication
 from nova0.objects import capabilities
 from nova0.objects.states import TaskState, VmState
 
@@ -36,6 +37,7 @@ class ChangeShares(Replacement[ReplacementState]):
         """Accept `attach` with the arguments of `shares.attached` or `detach` with a name or ID, and `restart`."""
         if "attach" in body:
             wanted = shares.attached(row.spec, row.project_id, **body["attach"])
+            replication.check_spec(row, replace(row.spec, shares=wanted))
             if wanted[-1].host and row.host not in (None, wanted[-1].host):
                 raise Conflict(
                     f"Share {wanted[-1].name} is on another host than the server. Have an administrator run `nova0 "

@@ -24,7 +24,7 @@ from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest
 from nova0.controller.hosts import deferred_calls
-from nova0.controller.volume.servers import blank_disks
+from nova0.controller.volume.servers import blank_disks, replication
 from nova0.mesh.errors import FileIncomplete
 from nova0.objects.flavor import Flavor
 from nova0.objects.states import TaskState, VmState
@@ -79,7 +79,9 @@ class Resize(Move[ResizeState]):
         create.check_fit(new, row.spec.origin)
         devices.check_resize(row.spec, new)
         data = cls.recorded(row, context, "resize", new)
-        data["spec"]["blanks"] = msgspec.to_builtins(blank_disks.of_resize(row, new))
+        blanks = blank_disks.of_resize(row, new)
+        replication.check_spec(row, msgspec.structs.replace(row.spec, flavor=new, blanks=blanks))
+        data["spec"]["blanks"] = msgspec.to_builtins(blanks)
         data["spec"]["cpu_layout"] = msgspec.to_builtins(cpu_layout.requested(new, row.spec.image_properties))
         if body.disk_config:
             data["spec"]["disk_config"] = body.disk_config

@@ -36,6 +36,7 @@ def begin(
     to: str | None = None,
     type_id: str | None = None,
     status: str | None = None,
+    prefers: str | None = None,
 ) -> VolumeRow:
     """`to`: HOST[@POOL[#POOL]]; None: where the scheduler says, in its zone or those of its type. `type_id`: that which
     it has afterwards. `status`: that which it shows meanwhile. Returns the target. Raises BadRequest."""
@@ -54,7 +55,7 @@ def begin(
     wanted.size_gb = row.size_gb + sum(one.size_gb for one in kept)
     conditions = list(_conditions(row, to, is_alive, is_mirrored=bool(mirrored_by)))
     try:
-        host, backend = pool_selection.choose(wanted, is_alive, also=conditions)
+        host, backend = pool_selection.choose(wanted, is_alive, also=conditions, preferred_host=prefers)
     except NoValidHost as error:
         raise BadRequest(f"Volume {row.id} can't be migrated. {error.message}") from None
     target = VolumeRow.create(

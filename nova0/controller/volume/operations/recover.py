@@ -13,6 +13,7 @@ from nova0.controller.volume.operations import substitute_types
 from nova0.controller.volume.operations.base import VolumeOperation
 from nova0.controller.volume.operations.change import Change
 from nova0.controller.volume.operations.copying import CopyState
+from nova0.controller.volume.servers import replication
 from nova0.controller.volume.tables import VolumeRow
 from nova0.mesh.errors import FileIncomplete
 from nova0.objects.backup import ROOT_DEVICE
@@ -66,8 +67,13 @@ class RecoverVolume(VolumeOperation[RecoverVolumeState]):
             return self.later(error)
         except FileNotFoundError:
             raise Failed(staged_disks.INTERRUPTED) from None
+        return Done(commit=self._complete)
+
+    def _complete(self) -> None:
         columns = {"type_id": self.state.new_type_id} if self.state.new_type_id else {}
-        return Done(commit=lambda: self.finish(attachments.resting_status(self.uuid), **columns))
+        self.finish(attachments.resting_status(self.uuid), **columns)
+        if columns and not types.is_replicated(types.of(self.state.new_type_id)):
+            replication.end_for_users_of(self.uuid)
 
     def failure(self, error: Exception) -> str:
         self.state.rejected_at = self.step if isinstance(error, VolumeError | ImageUnusable) else ""

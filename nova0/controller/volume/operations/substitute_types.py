@@ -71,8 +71,7 @@ def place(volume: VolumeRow, type_id: str, is_alive: IsAlive) -> tuple[str, str]
 
 def describe(old: VolumeTypeRow, new: VolumeTypeRow) -> str:
     """Return the warning about a volume whose type was replaced."""
-    was_replicated = "true" in old.extra_specs.get("replication_enabled", "").lower()
-    loss = "is no longer replicated, and " * was_replicated
+    loss = "is no longer replicated, and " * types.is_replicated(old)
     return f"no available pool supports the type {old.name}, so the volume {loss}now has the type {new.name}"
 
 

@@ -13,8 +13,8 @@ from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.errors import BadRequest, NotFound
 from nova0.controller.image import boot_image
 from nova0.controller.servers import block_devices, preconditions
-from nova0.controller.volume import attachments, snapshots, volumes, work
-from nova0.controller.volume.servers import mappings, sharing
+from nova0.controller.volume import attachments, snapshots, types, volumes, work
+from nova0.controller.volume.servers import mappings, replication, sharing
 from nova0.controller.volume.tables import VolumeAttachmentRow, VolumeRow, VolumeSnapshotRow
 from nova0.disk_image.layout import ROOT_TAR
 from nova0.objects.flavor import Flavor
@@ -28,10 +28,10 @@ _INVALID = "Block Device Mapping is Invalid"
 Device = dict[str, Any]
 
 
-def root_on_volume(flavor: Flavor, image: ImageRef) -> Device | None:
-    """The root of a server of these two, where one of them asks for a volume. The flavor has the last word."""
+def root_on_volume(flavor: Flavor, image: ImageRef, *, is_required: bool = False) -> Device | None:
+    """Return the mapping of a root volume if one is required, or if the flavor or else the image asks for it."""
     asked = flavor.extra_specs.get(ROOT_ON_VOLUME, image.properties.get(ROOT_ON_VOLUME.replace(":", "_"), ""))
-    if asked.lower() not in TRUE_WORDS or image.is_iso:
+    if not (is_required or asked.lower() in TRUE_WORDS) or image.is_iso:
         return None
     needed = 2**30 + 4 * image.size if image.disk_format == ROOT_TAR else boot_image.disk_bytes(image.id)
     size_gb = flavor.root_gb or max(1, image.min_disk_gb, math.ceil(needed / 2**30))
@@ -131,6 +131,7 @@ def _check_container_root(uuid: str) -> None:
 
 def reserve(volume: VolumeRow, uuid: str, *, multiattach: bool, **columns: Any) -> VolumeAttachmentRow:
     """For a server's guest. Raises BadRequest."""
+    replication.check_volume(uuid, volume, types.of(volume.type_id))
     if volume.multiattach and not multiattach:
         raise BadRequest("Multiattach volumes are only supported starting with compute API version 2.60.")
     if any(one.volume_id == volume.id for one in attachments.of_server(uuid)):

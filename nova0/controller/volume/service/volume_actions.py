@@ -14,7 +14,7 @@ from nova0.controller.servers import block_devices
 from nova0.controller.volume import attachments, notifications, qos, quotas, snapshots, types, usage, volumes, work
 from nova0.controller.volume.migration import targets
 from nova0.controller.volume.scheduler import pool_selection
-from nova0.controller.volume.servers import growth
+from nova0.controller.volume.servers import growth, replication
 from nova0.controller.volume.tables import VolumeRow
 from nova0.objects.errors import NoValidHost
 
@@ -130,7 +130,10 @@ def _queued_image(
 
 @service_call("volume POST /volumes/{id}/action os-retype", needs="member", resource="volume")
 @transactional
-def retype(caller: Caller, volume_id: str, new_type: str, *, may_migrate: bool = False) -> None:
+def retype(
+    caller: Caller, volume_id: str, new_type: str, *, may_migrate: bool = False, prefers: str | None = None
+) -> None:
+    """Change a volume's type. If the volume must move, it goes to the host `prefers` when that has a suitable pool."""
     row = volumes.get(volume_id, caller.context)
     work.refuse_if_lun(row, "retyping", "Unmanage it, and manage it with the new type.")
     work.require(row, "retype", "available", "in-use")
@@ -139,6 +142,8 @@ def retype(caller: Caller, volume_id: str, new_type: str, *, may_migrate: bool =
         raise BadRequest(f"Invalid input received: New volume type must be different from {wanted.name}.")
     types.check_size(wanted, row.size_gb)
     types.refuse_other_encryption(wanted, row.key_id)
+    for one in attachments.of_volume(row.id):
+        replication.check_volume(one.server_id, row, wanted)
     if types.is_multiattach(wanted) != row.multiattach and attachments.of_volume(row.id):
         raise BadRequest("Invalid volume: multiattach can change only while a volume is available: detach it first.")
     if qos.limits_of(wanted.id) != qos.limits_of(row.type_id) and attachments.of_volume(row.id):
@@ -154,7 +159,9 @@ def retype(caller: Caller, volume_id: str, new_type: str, *, may_migrate: bool =
                 f"The pool of volume {row.id} does not support the type {wanted.name}. Use migration_policy "
                 f"on-demand to allow a migration. {error.message}"
             ) from None
-        targets.begin(row, caller.context, caller.services.hosts.is_alive, type_id=wanted.id, status="retyping")
+        targets.begin(
+            row, caller.context, caller.services.hosts.is_alive, type_id=wanted.id, status="retyping", prefers=prefers
+        )
     else:
         work.change(row, type_id=wanted.id, multiattach=types.is_multiattach(wanted))
         notifications.add("volume.retype", row)
