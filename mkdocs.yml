@@ -17,6 +17,7 @@ nav:
       - tutorial/first-cloud.md
       - tutorial/home-lab.md
       - tutorial/second-host.md
+      - tutorial/three-machines.md
       - tutorial/first-test.md
       - tutorial/first-class.md
       - tutorial/custom-agent.md
@@ -87,6 +88,7 @@ nav:
       - how-to/standby.md
       - how-to/postgresql.md
       - how-to/failover.md
+      - how-to/replicated-storage.md
       - how-to/postgresql-failover.md
       - how-to/cells.md
   - Manage users:
