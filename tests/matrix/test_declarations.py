@@ -18,12 +18,13 @@ NO_SERVER = "It does not work on an existing server."
 SAME_AS_EXEC = "It reaches the guest as `exec` does, and needs a terminal or a service in the guest."
 ONLY_RECORDS = "It only reads or changes records of the controller."
 NEEDS_CD = "It needs a server with a CD drive."
+NEEDS_CEPH = "It needs the Ceph add-on."
 
 # Each table has the names that the matrix leaves out, by the reason.
 OTHER_KINDS = {
     NO_SERVER: "cache-images create-class import-image volume.manage_existing volume.upload",
     "It works on a whole project.": "empty reset purge",
-    "It needs the Ceph add-on.": "replicate-server",
+    NEEDS_CEPH: "replicate-server",
     "It needs a second cloud.": "cell_boot cell_move cell_snapshot",
     "It needs a server that boots from a volume.": "volume.reimage save_volumes",
     "It starts a temporary server from a backup, and leaves the original alone.": "boot-test",
@@ -56,6 +57,7 @@ OTHER_COMMANDS = {
     ONLY_RECORDS: "balancer-add balancer-create balancer-remove firewall-add firewall-list net-trace schedule-explain "
     "snapshot-list snapshot-show trace volume-backups volume-show volume-snapshot-list",
     "It refuses an attached volume.": "volume-rm volume-unmanage",
+    NEEDS_CEPH: "replicate",
     NEEDS_CD: "cdrom",
 }
 OTHER_DRIVERS = {
