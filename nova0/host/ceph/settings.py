@@ -55,6 +55,7 @@ osd min pg log entries = 500
 osd max pg log entries = 500
 osd pg log dups tracked = 500
 osd mclock skip benchmark = true
+osd debug skip full check in recovery = true
 osd pool default size = 3
 osd pool default min size = 2
 osd pool default pg autoscale mode = off
