@@ -27,6 +27,7 @@ _ALIASES = {
     "agent tasks": "agents tasks",
     "backup create": "backup",
     "backup restore": "restore",
+    "ceph list": "ceph status",
     "guest release": "guests release",
     "host evacuate": "evacuate-host",
     "host rekey": "node rekey",
