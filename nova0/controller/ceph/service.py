@@ -123,7 +123,7 @@ def disable(caller: Caller, *, force: bool = False) -> list[str]:
     return away
 
 
-@service_call("compute PUT /addons/ceph/hosts/<host>", needs="admin", resource="addon")
+@service_call("compute PUT /addons/ceph/hosts/{id}", needs="admin", resource="addon")
 def add(caller: Caller, host: str, disk: str | None, size_gb: int, *, replaces: bool) -> list[str]:
     """Begin to add a host's disk, or to replace it with an empty one. Return warnings."""
     row, rows = _enabled(caller)
@@ -167,7 +167,7 @@ def add(caller: Caller, host: str, disk: str | None, size_gb: int, *, replaces: 
     return _warnings({host: found})
 
 
-@service_call("compute DELETE /addons/ceph/hosts/<host>", needs="admin", resource="addon")
+@service_call("compute DELETE /addons/ceph/hosts/{id}", needs="admin", resource="addon")
 def remove(caller: Caller, host: str) -> None:
     """Begin to remove a host's disk. The data of a working disk moves to the other hosts first."""
     row, rows = _enabled(caller)
