@@ -59,10 +59,19 @@ def test_a_host_can_refuse_to_mount_volumes(tmp_path):
         CONF.clear_override("container_volumes")
 
 
-@pytest.mark.parametrize(("multiattach", "boot_index"), [(True, None), (False, 0)])
-def test_a_multiattach_or_root_volume_is_refused(tmp_path, multiattach, boot_index):
-    with pytest.raises(DriverError, match="neither multiattach volumes nor a root disk"):
-        volumes.mount_of(SimpleNamespace(multiattach=multiattach, boot_index=boot_index), tmp_path)
+@pytest.mark.parametrize(
+    ("setting", "refusal"),
+    [
+        ("multiattach", "does not support multiattach volumes"),
+        ("read_only", "neither read-only nor shared"),
+        ("mounts_read_only", "neither read-only nor shared"),
+        ("mount_id", "neither read-only nor shared"),
+    ],
+)
+def test_a_multiattach_volume_and_a_read_only_or_shared_root_volume_are_refused(tmp_path, setting, refusal):
+    settings = dict.fromkeys(("multiattach", "read_only", "mounts_read_only", "mount_id")) | {setting: True}
+    with pytest.raises(DriverError, match=refusal):
+        volumes.mount_of(SimpleNamespace(boot_index=0, **settings), tmp_path)
 
 
 @needs_lxc
