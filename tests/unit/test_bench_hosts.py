@@ -29,6 +29,7 @@ def test_a_short_run_places_what_fits_and_leaves_nothing(near):
         [sys.executable, str(BENCH), *words], capture_output=True, text=True, timeout=280, env=environment
     )
     assert ended.returncode in (0, 1), ended.stdout + ended.stderr  # 1: too slow here; what is right is seen below
+    assert "\n{" in ended.stdout, ended.stdout + ended.stderr
     told = json.loads(ended.stdout[ended.stdout.index("\n{") : ended.stdout.rindex("}") + 1])
     assert told["active"] + told["refused"] == 30 and told["active"] >= 27  # 3 rare ones, where two fit at most
     assert told["judged"]["overcommitted hosts, in the database"] == "0 of 12"
