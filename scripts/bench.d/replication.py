@@ -12,7 +12,6 @@ monkey.patch_all()
 
 import argparse
 import re
-import signal
 import subprocess
 import sys
 import time
@@ -25,7 +24,6 @@ sys.path.insert(0, str(ROOT))
 
 from tests.faults import ceph_site
 from tests.faults.ceph_site import CephMachine, Site, Writer
-from tests.waiting import wait_until
 
 SETTLED_S, DAY_S = 60, 86_400
 
@@ -55,13 +53,7 @@ def longest_wait(site: Site, *, is_planned: bool) -> float:
     waits = []
     for victim, other in zip(site.all, [*site.all[1:], site.first], strict=True):
         writer = Writer(site, other)
-        if is_planned:  # systemd stops the daemons in this order.
-            victim.run("down")
-            for kind in ("osd", "mgr", "mon"):
-                pattern = ("-f", f"^ceph-{kind} .*{victim.state}/")
-                subprocess.run(["pkill", f"-{signal.SIGTERM}", *pattern], check=True)
-                wait_until(lambda words=pattern: subprocess.run(["pgrep", *words], capture_output=True).returncode)
-        victim.cut_power()
+        (victim.shut_down if is_planned else victim.cut_power)()
         writer.wait()
         victim.power_on()
         site.wait_until_safe()

@@ -3,10 +3,12 @@
 import signal
 import subprocess
 import tempfile
+import time
 from contextlib import ExitStack, contextmanager
 from itertools import pairwise
 from pathlib import Path
 
+from nova0.host.ceph import layout
 from tests import small_disk
 from tests.faults import lan_machines
 from tests.faults.lan_machines import LanMachine
@@ -43,6 +45,17 @@ class CephMachine(LanMachine):
         self.power_off()
         self.disk.mount_again()
 
+    def shut_down(self):
+        """Stop nova0 and then Ceph's daemons in the order that systemd uses, and switch the machine off."""
+        self.run("down")
+        for kinds, delay_s in (("osd|mgr", 0), ("mon", layout.PEERING_S)):
+            time.sleep(delay_s)
+            pattern = f"^ceph-({kinds}) .*{self.state}/"
+            subprocess.run(["pkill", "-f", pattern], check=True)
+            wait_until(lambda one=pattern: subprocess.run(["pgrep", "-f", one], capture_output=True).returncode)
+        subprocess.run(["sync", "--file-system", self.state], check=True)
+        self.cut_power()
+
     def power_on(self, **variables):
         self.set_link(is_connected=True)
         self.run("up", "--daemon", **variables)
@@ -57,7 +70,7 @@ class CephMachine(LanMachine):
 
     def ceph(self, *words):
         command = [*self.inside, "ceph", "-c", self.state / "ceph/ceph.conf", *words]
-        subprocess.run(command, capture_output=True, check=True, timeout=60)
+        return subprocess.run(command, capture_output=True, text=True, check=True, timeout=60).stdout
 
     def daemons(self):
         listed = subprocess.run(["pgrep", "-f", f"^ceph-.*-data={self.state}/"], capture_output=True, text=True)
@@ -99,8 +112,10 @@ class Writer:
 class Site:
     def __init__(self, folder, stack):
         self.folder, self._stack, self.switch, self.all = folder, stack, stack.enter_context(lan_machines.switch()), []
-        self.first = self.machine()
-        self.first.run("up", "--daemon")
+
+    @property
+    def first(self):
+        return self.all[0]
 
     def machine(self):
         self.all.append(made := CephMachine(self.folder, len(self.all) + 1, self.switch))
@@ -137,7 +152,8 @@ class Site:
 
 
 @contextmanager
-def running():
+def empty():
+    """Provide a switch without machines."""
     with tempfile.TemporaryDirectory(prefix="n0ceph-", dir="/tmp") as folder, ExitStack() as stack:
         Path(folder).chmod(0o755)  # Ceph's user must reach its files.
         site = Site(Path(folder), stack)
@@ -147,3 +163,24 @@ def running():
             site.print_logs()
             for link in (one for machine in site.all for one in machine.state.glob("ceph/*-*")):
                 subprocess.run(["rm", "-rf", f"/run/nova0-ceph-{link.name}", f"/dev/nova0-ceph-{link.name}"])
+
+
+@contextmanager
+def running():
+    """Provide a site whose first machine is the controller."""
+    with empty() as site:
+        site.machine().run("up", "--daemon")
+        yield site
+
+
+@contextmanager
+def full_pool(ceph):
+    """Lower Ceph's limits until it counts the pool as full. `ceph` runs one of its commands."""
+    defaults = {"nearfull": "0.85", "backfillfull": "0.9", "full": "0.95"}
+    for name in defaults:  # An OSD raises each ratio to the one before it.
+        ceph("osd", f"set-{name}-ratio", "0.001")
+    try:
+        yield
+    finally:
+        for name, ratio in defaults.items():
+            ceph("osd", f"set-{name}-ratio", ratio)

@@ -92,16 +92,10 @@ def test_only_volumes_of_the_type_use_the_pool_and_they_cannot_overfill_it(cloud
 @pytest.mark.full
 def test_a_full_pool_is_reported_can_grow_and_loses_no_write(cloud):
     first, writer = cloud.first, Writer(cloud, cloud.first)
-    defaults = {"nearfull": "0.85", "backfillfull": "0.9", "full": "0.95"}
-    for name in defaults:  # An OSD raises each ratio to the one before it.
-        first.ceph("osd", f"set-{name}-ratio", "0.001")
-    try:
+    with ceph_site.full_pool(first.ceph):
         wait_until(lambda: "is full" in cloud.issues(), cloud.issues, timeout_s=120, interval_s=2)
         assert "nova0 ceph grow SIZE" in cloud.issues()
         first.run("ceph", "grow", "5G")
-    finally:
-        for name, ratio in defaults.items():
-            first.ceph("osd", f"set-{name}-ratio", ratio)
     writer.wait()
     writer.verify(first)
 

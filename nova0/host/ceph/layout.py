@@ -10,6 +10,7 @@ from nova0.system.daemons import Daemon
 MONITOR_PORT, PORTS = 3300, range(6800, 6816)  # The OSD and the manager choose free ports from this range.
 KINDS = ("osd", "mgr", "mon")  # They stop in this order, so that the OSD can still notify the monitor.
 STOP_TIMEOUT_S = 30.0
+PEERING_S = 4  # The monitor outlives its OSD by this time, in which the other OSDs take over without an election.
 USER = "ceph"
 
 

@@ -19,6 +19,7 @@ import msgspec
 from nova0.host.ceph import admin, layout, settings
 from nova0.host.ceph.disks import MONITOR_BYTES, Disk
 from nova0.host.ceph.processes import AS_CEPH, CephDaemon
+from nova0.host.ceph.units import Units
 from nova0.objects.ceph import CephMember, CephPlan, Cluster
 from nova0.objects.errors import VolumeError
 from nova0.system import atomic_file
@@ -98,6 +99,7 @@ class LocalMember:
 
     def erase(self) -> None:
         self.stop()
+        Units(self.member.id).remove_delay()
         if self._directory.exists():
             self.disk.erase()
             for directory in (self._run_directory, self._directory):

@@ -10,6 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from nova0.host.ceph import layout
+from nova0.host.ceph.units import Units
 from nova0.host.network.requirements import ENVIRONMENT
 from nova0.objects.errors import VolumeError
 from nova0.objects.fields import one_line
@@ -18,15 +19,13 @@ from nova0.system.daemons import Handle
 
 AS_CEPH = ("setpriv", f"--reuid={layout.USER}", f"--regid={layout.USER}", "--clear-groups", "--no-new-privs")
 STEADY_S, MAX_RETRY_S, MAX_QUICK_EXITS = 60.0, 30.0, 3
-# systemd stops units in the reverse order, so the guests stop before Ceph, and the network after it.
-_BEFORE = "nova0.service libvirt-guests.service virt-guest-shutdown.target"
 
 
 class CephDaemon:
     """A daemon that outlives the agent. `error` says why it does not run steadily, or is empty."""
 
     def __init__(self, state_dir: Path, member_id: str, kind: str) -> None:
-        self.kind, self.error, self._member_id = kind, "", member_id
+        self.kind, self.error, self._units = kind, "", Units(member_id)
         self._daemon, self._log = layout.daemon(state_dir, member_id, kind), state_dir / f"log/ceph-{kind}.log"
         self._handle: Handle | None = None
         self._started_at, self._quick_exits = float("-inf"), 0
@@ -58,10 +57,14 @@ class CephDaemon:
         return False
 
     def stop(self) -> None:
+        """Stop the daemon. After an OSD, also wait until the other OSDs have taken over its data."""
+        was_running = bool(self._daemon.pid())
         if self._handle:  # It may not have executed Ceph's program yet.
             self._handle.stop(layout.STOP_TIMEOUT_S)
         self.close()
         self._daemon.stop(layout.STOP_TIMEOUT_S)
+        if self.kind == "osd" and was_running:
+            time.sleep(layout.PEERING_S)
         self.error, self._started_at, self._quick_exits = "", float("-inf"), 0
 
     def close(self) -> None:
@@ -76,10 +79,12 @@ class CephDaemon:
     def _start(self, command: list[str]) -> Handle:
         self._started_at = time.monotonic()
         self._log.parent.mkdir(exist_ok=True)
+        if self.kind == "osd":
+            self._units.add_delay()
         with open(self._log, "ab", opener=log_files.opener) as log:
             # Debian 13's OSD finds its plug-ins only from the root directory.
             process = subprocess.Popen(
-                [*self._in_scope(), *AS_CEPH, *command],
+                [*self._units.scope(self.kind), *AS_CEPH, *command],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -88,15 +93,6 @@ class CephDaemon:
                 start_new_session=True,
             )
         return Handle(process.pid)
-
-    def _in_scope(self) -> list[str]:
-        """Return the words that give the daemon its own systemd unit, which orders its stop at a shutdown."""
-        if not Path("/run/systemd/system").is_dir():
-            return []
-        unit = f"nova0-ceph-{self._member_id[:8]}-{{}}.scope".format
-        after = "network.target local-fs.target" + ("" if self.kind == "mon" else f" {unit('mon')}")
-        options = [f"--unit={unit(self.kind)}", f"--property=Before={_BEFORE}", f"--property=After={after}"]
-        return ["systemd-run", "--scope", "--quiet", "--collect", *options]
 
     def _limit_log(self) -> None:
         with suppress(OSError):
