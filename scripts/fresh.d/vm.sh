@@ -113,7 +113,7 @@ UNIT
     if [ -n "$netns" ]; then network="nsenter --net=/run/netns/$netns" nic=tap,ifname=vm0,script=no,downscript=no; fi
     $network unshare --mount --pid --fork --kill-child=KILL --mount-proc="$root/proc" sh -c \
         'mount --rbind /dev "$0/dev" && exec chroot "$0" "$@"' "$root" \
-        $qemu -accel tcg -m 3072 -M q35 -display none -monitor none $devices \
+        $qemu -accel tcg -m 4096 -M q35 -display none -monitor none $devices \
         -nic "$nic,model=virtio-net-pci" -device virtio-rng-pci \
         -drive "file=$files/disk.raw,format=raw,if=virtio,cache=unsafe" \
         -serial "file:$files/console.log" -serial stdio -serial "file:$files/code" \
