@@ -39,7 +39,10 @@ def test_the_data_survives_the_upgrade_and_an_old_host_can_no_longer_join(tmp_pa
             first.run("volume", "create", machine.name, "1", "--type", "replicated")
             first.run("volume", "rm", machine.name, "--yes")
         assert releases(site) == ["18"] * 3
-        wait_until(lambda: "require_osd_release reef" in first.ceph("osd", "dump"), timeout_s=120, interval_s=2)
+        for writer in writers:
+            writer.verify(second)
+        # If the last OSD was still starting when its host reported, the check that runs every 300 s completes this.
+        wait_until(lambda: "require_osd_release reef" in first.ceph("osd", "dump"), timeout_s=420, interval_s=5)
         assert f"{old.name} has Ceph 16, which cannot join" in first.run("ceph", "add", old.name, code=1).stderr
 
         for machine in (first, second, third):
