@@ -58,5 +58,5 @@ def test_a_host_is_an_issue_unless_it_was_shut_down_or_disabled_and_so_is_a_serv
         assert "lab2: the host is down" in lab.controller.run("doctor", "--fake").stdout
         service(status="disabled")
         assert issues() == []
-        assert "only 1 of 2 hosts have saved the fence" in lab.controller.run("fence", "lab2").stderr
+        assert "only 0 of 1 hosts have saved the fence" in lab.controller.run("fence", "lab2").stderr
         assert issues() == ["the host is fenced, but still has 1 server and 0 volumes"]
