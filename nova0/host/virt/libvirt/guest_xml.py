@@ -185,7 +185,9 @@ def _os(
         if disks.ramdisk is not None:
             _text(os, "initrd", disks.ramdisk)
         default = ARM_COMMAND_LINE if capabilities.arch == AARCH64 else DEFAULT_COMMAND_LINE
-        _text(os, "cmdline", properties.get("os_command_line", default))
+        # An emulator that lacks CPU time delivers too few ticks for Linux's timer test, and the kernel panics.
+        prefix = "no_timer_check " if (capabilities.virt_type, capabilities.arch) == ("qemu", "x86_64") else ""
+        _text(os, "cmdline", prefix + properties.get("os_command_line", default))
     elif not _disks_say_order(instance):
         ET.SubElement(os, "boot", dev="hd")
     if instance.devices.boot_menu:

@@ -19,7 +19,7 @@
     <type arch="x86_64" machine="q35">hvm</type>
     <kernel>/var/lib/nova0/images/_base/kernel</kernel>
     <initrd>/var/lib/nova0/images/_base/ramdisk</initrd>
-    <cmdline>console=ttyS0 quiet</cmdline>
+    <cmdline>no_timer_check console=ttyS0 quiet</cmdline>
     <smbios mode="sysinfo" />
   </os>
   <features>
