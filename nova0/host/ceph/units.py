@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+import logging
 from pathlib import Path
 
 from nova0.host.ceph import admin, layout
 from nova0.objects.errors import VolumeError
+
+LOG = logging.getLogger(__name__)
 
 # systemd stops units in the reverse order, so the guests stop before Ceph, and the network after it.
 _BEFORE = "nova0.service libvirt-guests.service virt-guest-shutdown.target"
@@ -28,15 +30,21 @@ class Units:
     def add_delay(self) -> None:
         """Add the unit that delays the monitor's stop, because a scope cannot run a command."""
         options = ("--no-block", "--remain-after-exit", f"--property=ExecStop=sleep {layout.PEERING_S}")
-        self._try(*_systemd_run(self._delay, f"{_AFTER} {self._monitor}"), *options, "true")
+        self._set_delay(*_systemd_run(self._delay, f"{_AFTER} {self._monitor}"), *options, "true", is_wanted=True)
 
     def remove_delay(self) -> None:
-        self._try("systemctl", "stop", "--no-block", self._delay)
+        self._set_delay("systemctl", "stop", "--no-block", self._delay, is_wanted=False)
 
-    def _try(self, *command: str) -> None:
-        with suppress(VolumeError):  # The unit already exists, or is already gone. Ceph also works without it.
-            if self._has_systemd:
+    def _set_delay(self, *command: str, is_wanted: bool) -> None:
+        """Run the command unless the unit is in the wanted state. Ceph works without the unit, so a failure is logged."""
+        if not self._has_systemd:
+            return
+        try:
+            state = admin.run("systemctl", "show", "--value", "--property=ActiveState", self._delay).strip()
+            if (state in ("active", "activating")) != is_wanted:
                 admin.run(*command)
+        except VolumeError as error:
+            LOG.warning("cannot change %s, which shortens the pause of writes at a reboot: %s", self._delay, error)
 
 
 def _systemd_run(unit: str, after: str) -> list[str]:
