@@ -72,6 +72,13 @@ class CephMachine(LanMachine):
         command = [*self.inside, "ceph", "-c", self.state / "ceph/ceph.conf", *words]
         return subprocess.run(command, capture_output=True, text=True, check=True, timeout=60).stdout
 
+    def run_clients(self, count):
+        """Connect to this machine's monitor, and disconnect again."""
+        conf = {"mon_host": f"[v2:{self.address}:3300]"}
+        client = f"rados.Rados(conffile='{self.state}/ceph/ceph.conf', conf={conf})"
+        script = f"import rados\nfor _ in range({count}):\n  with {client}: pass"
+        subprocess.run([*self.inside, "/usr/bin/python3", "-c", script], check=True, cwd="/", timeout=600)
+
     def daemons(self):
         listed = subprocess.run(["pgrep", "-f", f"^ceph-.*-data={self.state}/"], capture_output=True, text=True)
         return sorted(map(int, listed.stdout.split()))

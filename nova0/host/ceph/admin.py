@@ -28,7 +28,9 @@ def run(*command: str | Path, text: str = "", timeout_s: float = 300.0) -> str:
     except (OSError, subprocess.TimeoutExpired) as error:
         raise VolumeError(one_line(str(error))) from None
     if done.returncode:
-        raise VolumeError(one_line(done.stderr.strip().rpartition("\n")[2])[-400:] or f"exit code {done.returncode}")
+        crash = re.search(r"(what\(\):|FAILED ceph_assert|Caught signal).*", done.stderr)  # A long log follows this.
+        reason = f"a program of Ceph has crashed: {crash[0]}" if crash else done.stderr.strip().rpartition("\n")[2]
+        raise VolumeError(one_line(reason)[-400:] or f"exit code {done.returncode}")
     return done.stdout
 
 

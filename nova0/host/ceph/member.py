@@ -118,8 +118,10 @@ class LocalMember:
             name = str(self._osd_number())
         if kind == "mgr":  # This directory has no modules.
             options.append(f"--mgr-module-path={self._run_directory}")
+        else:  # Without this socket, an OSD also ignores the commands that the pool's poll sends over the network.
+            options.append(f"--admin-socket={self._run_directory}/{kind}.asok")
         if kind == "mon":
-            options += [f"--admin-socket={self._run_directory}/mon.asok", self._monitor_address_option()]
+            options.append(self._monitor_address_option())
         else:
             options.append(f"--keyring={self._directory / kind}/keyring")
         return [f"ceph-{kind}", "--foreground", f"--id={name}", f"--run-dir={self._run_directory}", *options]
@@ -200,6 +202,10 @@ class LocalMember:
                 offload(atomic_file.move_directory, self._directory / "mon", self._new_directory("mon"))
             # A monitor that is missing from its own map can join a quorum, but never form one.
             self._create_monitor({one: address for one, address in plan.monitors.items() if one != name}, cluster)
+        elif is_usable and name not in (listed := _addresses(quorum)) and 2 * len(quorum["quorum"]) > len(listed) + 1:
+            # The others reject a monitor that has the address of a removed one, until they connect to it themselves.
+            LOG.info("%s: adding Ceph's monitor to the map of the others", self.member.host)
+            self.admin.ask("mon add", name=name, addr=f"{self._address}:{layout.MONITOR_PORT}")
         return False
 
     def _create_monitor(self, monitors: dict[str, str], cluster: Cluster) -> None:
@@ -245,8 +251,8 @@ class LocalMember:
         return {}
 
     def _run(self, program: str, *arguments: str | Path) -> str:
-        self._make_run_directory()
-        return admin.run(*AS_CEPH, program, f"--conf={self._conf}", *arguments)
+        self._make_run_directory()  # Ceph 18 crashes without a run directory, and only systemd creates the default one.
+        return admin.run(*AS_CEPH, program, f"--conf={self._conf}", f"--run-dir={self._run_directory}", *arguments)
 
     def _make_run_directory(self) -> None:
         self._run_directory.mkdir(mode=0o700, exist_ok=True)

@@ -36,7 +36,7 @@ class Units:
         self._set_delay("systemctl", "stop", "--no-block", self._delay, is_wanted=False)
 
     def _set_delay(self, *command: str, is_wanted: bool) -> None:
-        """Run the command unless the unit is in the wanted state. Ceph works without the unit, so a failure is logged."""
+        """Run the command unless the unit is in the wanted state. Ceph works without it, so a failure is logged."""
         if not self._has_systemd:
             return
         try:
