@@ -54,7 +54,8 @@ def test_the_setup_checks_every_host_and_survives_a_crash(site, device):
     subprocess.run(["mke2fs", "-q", "-t", "ext4", device], check=True)
     said = refusal(site, *enable, "--size", "40G", "--host", "lab1", "--host", "lab2:/proc", "--host", f"lab3:{device}")
     assert "lab1: " in said and "needs 40" in said and "lab2: /proc is on proc" in said and "(ext4)" in said
-    assert "use --size" in refusal(site, *enable)
+    assert "use --size" in refusal(site, *enable) and "between 4G and 128T" in refusal(site, *enable, "--size", "1G")
+    assert "already disabled" in first.run("addon", "disable", "ceph").stdout
     assert "does not apply to heat" in refusal(site, "addon", "enable", "heat", "--size", "4G", code=2)
     assert not any((one.state / "ceph").exists() for one in site.all) and site.status()["status"] == "disabled"
 
@@ -65,6 +66,7 @@ def test_the_setup_checks_every_host_and_survives_a_crash(site, device):
     for machine in site.all[1:]:
         wait_until(lambda one=machine: "killed by signal 9" in one.log("up"), "the crash", timeout_s=120)
         machine.cut_power()
+        assert "setup is unfinished" in first.run("ceph", "status", code=1).stdout
         machine.power_on()
     done = command.get()
     assert "1 GiB of memory" in done.stderr and "of 3 GiB" in done.stdout
@@ -85,6 +87,7 @@ def test_only_volumes_of_the_type_use_the_pool_and_they_cannot_overfill_it(cloud
     first.run("volume", "create", "kept", "2", "--type", "replicated")
     assert "capacity" in refusal(cloud, "volume", "create", "large", "2", "--type", "replicated")
     assert cloud.status()["provisioned_gb"] == 2
+    assert "newest_map" in first.ceph("tell", "osd.0", "status")  # The pool's poll would hang without this answer.
     assert "still has volumes (1)" in refusal(cloud, "addon", "disable", "ceph")
     first.run("volume", "rm", "plain", "kept", "large", "--yes")
 
@@ -149,6 +152,20 @@ def test_ceph_follows_new_addresses(cloud, moved):
 
 
 @pytest.mark.long
+def test_a_new_monitor_joins_at_the_address_of_one_that_ran_for_long(cloud):
+    first, second, third = cloud.all[:3]
+    third.run_clients(count=300)  # Each connection raises the sequence number that its monitor sends to the others.
+    for machine in (first, second):
+        before = set(machine.daemons())
+        subprocess.run(["pkill", "-f", f"^ceph-mon .*{machine.state}/"], check=True)
+        wait_until(lambda one=machine, old=before: set(one.daemons()) - old, "the monitor restarts", interval_s=1)
+        cloud.wait_until_safe()
+    first.run("ceph", "replace", "lab3", "--yes")
+    cloud.wait_until_safe()
+    assert "adding Ceph's monitor to the map" in third.log("host")
+
+
+@pytest.mark.long
 def test_disks_and_hosts_are_replaced(cloud, device):
     first, second, third = cloud.all[:3]
     writer = Writer(cloud, first)
@@ -161,21 +178,24 @@ def test_disks_and_hosts_are_replaced(cloud, device):
     first.run("ceph", "replace", "lab2", "--disk", device, "--yes")
     cloud.wait_until_safe()
     assert not list(second.state.glob("ceph/*/disk.img"))
+    assert f"{device} of lab2 cannot grow" in first.run("ceph", "grow", "6G").stderr
+    cloud.wait_until_safe()
 
     assert "Only 2 copies would remain" in refusal(cloud, "ceph", "rm", "lab2", "--yes")
     third.cut_power()
     wait_until(lambda: cloud.status()["data"] == "degraded", cloud.status, timeout_s=120, interval_s=2)
+    wait_until(lambda: "lab3: the host is unreachable" in refusal(cloud, "ceph", "grow", "7G"), interval_s=1)
     first.run("ceph", "rm", "lab3", "--yes")
     assert "has only 2 hosts" in cloud.issues()
     fourth = cloud.add_host()
-    first.run("ceph", "add", "lab4")
+    assert "is down" not in first.run("ceph", "add", "lab4").stdout
     third.power_on()
     cloud.wait_until_safe()
     assert not (third.state / "ceph").exists() and not third.daemons()
 
     first.run("ceph", "add", "lab3")
     cloud.wait_until_safe()
-    first.run("ceph", "rm", "lab2", "--yes")
+    assert f"{device} of lab2 keeps readable data" in first.run("ceph", "rm", "lab2", "--yes").stderr
     cloud.wait_until_safe()
     assert {one["host"] for one in cloud.status()["disks"] if one["has_monitor"]} == {"lab1", "lab3", "lab4"}
     with open(device, "rb") as erased:

@@ -14,6 +14,7 @@ from nova0.cli.classes.members import administrator
 from nova0.cli.cloud.cloud import Cloud, NotFound
 from nova0.cli.failure import Failure
 from nova0.cli.output import Progress, Result, Rows, size
+from nova0.objects.ceph import MAX_SIZE_GB, MIN_SIZE_GB
 
 POLL_INTERVAL_S, STUCK_AFTER_S = 2.0, 120.0
 PATH = "/addons/ceph"
@@ -28,6 +29,10 @@ _DATA = {
     "down": "some data has fewer than two copies, so replicated servers hang: start the missing hosts",
     "checking": "Ceph is checking its copies, so no other host may fail yet",
     "unknown": "Ceph does not answer: start at least two of the hosts with a monitor",
+}
+_UNFINISHED = {
+    "starting": "the first setup is unfinished: `nova0 addon enable ceph` waits for it",
+    "stopping": "the add-on is being removed: `nova0 addon disable ceph` waits for that",
 }
 
 
@@ -60,10 +65,23 @@ def enable(args: argparse.Namespace) -> Result:
 
 def disable(args: argparse.Namespace) -> Result:
     admin = administrator(args, "add-ons")
+    disks = fetch(admin)["disks"]
     answer = admin.ask("DELETE", "nova0", PATH, params={"force": str(args.force).lower()}).json()
-    _follow(admin, args)
+    _note_released_devices(disks, _follow(admin, args))
     kept = [f"{host} keeps its Ceph disk until you run `nova0 leave` there" for host in answer["skipped_hosts"]]
-    return Result({"name": "ceph", "status": "disabled"} | answer, "Ceph is disabled, and its disks are erased", *kept)
+    said = "Ceph is disabled, and its disks are erased" if disks else "Ceph is already disabled"
+    return Result({"name": "ceph", "status": "disabled"} | answer, said, *kept)
+
+
+def grow(args: argparse.Namespace) -> Result:
+    result = change(args, "POST", f"{PATH}/restart", {"restart": _size(args)})
+    for one in result.value["disks"]:
+        if one["state"] == "ready" and one["size_bytes"] < args.size << 30:
+            terminal.complain(
+                f"warning: {one['disk']} of {one['host']} cannot grow, and limits the pool: run "
+                f"`nova0 ceph replace {one['host']} --disk PATH` with a larger disk"
+            )
+    return result
 
 
 def put_host(args: argparse.Namespace, *, replace: bool) -> Result:
@@ -82,14 +100,24 @@ def change(
 ) -> Result:
     """Request a change, wait for its end, and return the status."""
     admin = administrator(args, "add-ons")
-    answer = admin.ask(method, "nova0", path, json=body)
+    disks, answer = fetch(admin)["disks"], admin.ask(method, "nova0", path, json=body)
     warnings = answer.json()["warnings"] if method == "PUT" else []
     for line in (*(f"note: {one}" for one in notes), *(f"warning: {one}" for one in warnings)):
         print(terminal.cell(line), file=sys.stderr, flush=True)
-    return _result(_follow(admin, args), then)
+    _note_released_devices(disks, status := _follow(admin, args))
+    return _result(status, then)
+
+
+def _note_released_devices(before: list[dict[str, Any]], status: dict[str, Any]) -> None:
+    used = {(one["host"], one["disk"]) for one in status["disks"] if one["state"] != "retired"}
+    for one in before:
+        if one["disk"].startswith("/dev/") and one["state"] != "retired" and (one["host"], one["disk"]) not in used:
+            terminal.complain(f"note: {one['disk']} of {one['host']} keeps readable data until you overwrite it")
 
 
 def _size(args: argparse.Namespace) -> dict[str, int]:
+    if args.size is not None and not MIN_SIZE_GB <= args.size <= MAX_SIZE_GB:
+        raise Failure(f"the size must be between {MIN_SIZE_GB}G and {MAX_SIZE_GB >> 10}T")
     return {"size_gb": args.size} if args.size else {}
 
 
@@ -149,4 +177,5 @@ def _result(status: dict[str, Any], *more: str, code: int = 0) -> Result:
     if status["capacity_gb"] is not None:
         lines.append(f"volumes and snapshots reserve {status['provisioned_gb']} of {status['capacity_gb']} GiB")
     table = Rows(["HOST", "DISK", "SIZE", "USED", "MONITOR", "VERSION", "STATE"], rows, least=["VERSION", "MONITOR"])
-    return Result(status, table, *filter(None, (*lines, status["error"], _DATA[status["data"]], *more)), code=code)
+    summary = _UNFINISHED.get(status["status"]) or _DATA[status["data"]]
+    return Result(status, table, *filter(None, (*lines, status["error"], summary, *more)), code=code)

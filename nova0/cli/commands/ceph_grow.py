@@ -22,4 +22,4 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cluster import ceph
 
-    return ceph.change(args, "POST", f"{ceph.PATH}/restart", {"restart": {"size_gb": args.size}})
+    return ceph.grow(args)

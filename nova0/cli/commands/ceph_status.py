@@ -1,6 +1,6 @@
 """Show the disks of the replicated storage, and whether a host may fail.
 
-The exit code is 1 unless all data has three copies.
+The exit code is 1 unless all data has three copies and three monitors run.
 
 Example:
     $ nova0 ceph status

@@ -152,7 +152,8 @@ class Changes:
         """Delete a member's row when its host has erased it, or will never return."""
         exists = row.host in self._store.read(lambda: host_records.reported("address"))
         may_return = exists and row.host not in self._liveness.evicted()
-        if may_return and row.id in self._host(row.host).ceph_member_status().ids:
+        is_alive = self._liveness.is_alive(row.host)
+        if may_return and (not is_alive or row.id in self._host(row.host).ceph_member_status().ids):
             return
         self._hand_over_volumes(row)
         self._store.write(MemberRow.delete().where(MemberRow.id == row.id).execute)

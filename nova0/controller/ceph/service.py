@@ -37,6 +37,10 @@ from nova0.objects.ceph import COPIES, MAX_MEMBERS, POOL, Cluster, Inspection, c
 
 GIB = 1 << 30
 _WAIT = "Wait until `nova0 ceph status` says that one host may fail."
+_UNFINISHED = (
+    "The first setup is unfinished. Wait for it with `nova0 addon enable ceph`, or cancel it with "
+    "`nova0 addon disable ceph --force`."
+)
 
 
 @service_call("compute GET /addons", needs="admin", resource="addon")
@@ -137,7 +141,7 @@ def add(caller: Caller, host: str, disk: str | None, size_gb: int, *, replaces: 
             )
         return []
     if row.status != "running":
-        raise Conflict("The first setup is unfinished. Repair its hosts, or run `nova0 addon disable ceph --force`.")
+        raise Conflict(_UNFINISHED)
     if len(rows) >= MAX_MEMBERS:
         raise Conflict(f"The add-on supports at most {MAX_MEMBERS} disks.")
     others = [one for one in rows if one.state not in LEAVING and one is not old]
@@ -177,7 +181,7 @@ def remove(caller: Caller, host: str) -> None:
     if old is None:
         return
     if row.status != "running":
-        raise Conflict("The first setup is unfinished. Repair its hosts, or run `nova0 addon disable ceph --force`.")
+        raise Conflict(_UNFINISHED)
     others = [one.size_bytes for one in rows if one.state not in LEAVING and one is not old]
     is_working = _check_removal(caller, rows, old)
     if is_working and len(others) < COPIES:
@@ -271,7 +275,9 @@ def _check_repetition(row: CephRow, rows: list[MemberRow], size_gb: int, disks: 
 
 def _inspect(caller: Caller, host: str, disk: str, size_bytes: int) -> Inspection:
     if not caller.services.hosts.is_alive(host):
-        return Inspection(obstacles=("no reachable host has this name: see `nova0 hosts`",))
+        is_known = host in caller.store.read(lambda: host_records.reported("address"))
+        obstacle = "the host is unreachable: start it" if is_known else "no host has this name: see `nova0 hosts`"
+        return Inspection(obstacles=(obstacle,))
     try:
         return caller.services.guests.ceph_inspect(host, disk, size_bytes)
     except UnknownMethod:

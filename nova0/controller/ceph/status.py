@@ -71,7 +71,8 @@ def current(services: Services) -> Status:
 
 
 def _data(cluster: ClusterStatus) -> str:
-    flags = {"safe": cluster.is_clean, "degraded": cluster.is_active, "down": cluster.is_down}
+    is_safe = cluster.is_clean and len(cluster.quorum) >= COPIES
+    flags = {"safe": is_safe, "degraded": cluster.is_active, "down": cluster.is_down}
     return next((word for word, is_set in flags.items() if is_set), "checking")
 
 
