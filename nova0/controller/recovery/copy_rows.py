@@ -21,9 +21,10 @@ from nova0.controller.network import addresses, allocation, resources, server_po
 from nova0.controller.network import quotas as network_quotas
 from nova0.controller.network.revision import ports_changed
 from nova0.controller.recovery import volume_rows
-from nova0.controller.volume import work
+from nova0.controller.volume import types, work
 from nova0.controller.volume.operations.recover import RESTORING
 from nova0.controller.volume.tables import VolumeRow
+from nova0.controller.volume.type_tables import VolumeTypeRow
 from nova0.objects import fields, oci, pci, share
 from nova0.objects.backup import SavedServer, SavedVolume
 from nova0.objects.backup_copy import TEST_PROJECT, CopiedServer, CopyOrder
@@ -41,7 +42,7 @@ def create_volume(order: CopyOrder, new_id: str) -> VolumeRow:
     saved = order.volumes[new_id]
     label = replace(saved.label, id=new_id, name=_volume_name(order, saved))
     if order.is_test:
-        label = replace(label, project_id=TEST_PROJECT, user_id=TEST_PROJECT)
+        label = replace(label, project_id=TEST_PROJECT, user_id=TEST_PROJECT, type_id=_test_type(saved).id)
     row = volume_rows.create(replace(saved, label=label, plans=[]))
     work.change(row, status=RESTORING)
     return row
@@ -76,6 +77,13 @@ def create_server(order: CopyOrder, server: CopiedServer) -> list[str]:
     left_out += [f"share {one.name}" for one in instance.shares if one not in spec.shares]
     left_out += [f"property {name}" for name in sorted(instance.metadata.keys() - metadata.keys())]
     return [*left_out, *_never_copied(saved)]
+
+
+def _test_type(saved: SavedVolume) -> VolumeTypeRow:
+    """Return the type of a boot test's copy, which avoids the scarce replicated storage if another type fits."""
+    kind = volume_rows.type_for(saved)
+    candidates = (kind, types.default_of(TEST_PROJECT), *types.everything())
+    return next((one for one in candidates if types.are_alike(one, kind) and not types.is_replicated(one)), kind)
 
 
 def _volume_name(order: CopyOrder, saved: SavedVolume) -> str:

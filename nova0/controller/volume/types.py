@@ -84,6 +84,11 @@ def is_replicated(row: VolumeTypeRow) -> bool:
     return row.extra_specs.get(REPLICATION, "").lower().split() in (["<is>", "true"], ["true"])
 
 
+def are_alike(one: VolumeTypeRow, other: VolumeTypeRow) -> bool:
+    """Return whether two types have the same encryption and multiattach setting, so that a volume's data fits both."""
+    return all(setting(one) == setting(other) for setting in (luks_version, is_multiattach))
+
+
 def ensure_replicated() -> None:
     """Create the type of the Ceph add-on, unless it exists."""
     if not VolumeTypeRow.one("name", POOL):

@@ -38,8 +38,7 @@ def choose(volume: VolumeRow, is_alive: IsAlive) -> VolumeTypeRow:
     with suppress(NotFound):
         candidates.insert(0, types.default_of(volume.project_id))
     for one in candidates:
-        is_alike = all(setting(one) == setting(old) for setting in (types.luks_version, types.is_multiattach))
-        if is_alike and (one.is_public or volume.project_id in one.projects):
+        if types.are_alike(one, old) and (one.is_public or volume.project_id in one.projects):
             with suppress(BadRequest, NoValidHost):
                 types.check_size(one, volume.size_gb)
                 place(volume, one.id, is_alive)
