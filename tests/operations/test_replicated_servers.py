@@ -2,6 +2,7 @@
 
 from functools import partial
 
+import gevent
 import pytest
 from msgspec.structs import replace
 
@@ -13,6 +14,8 @@ from nova0.host.volumes.fake import FakeVolumeDriver
 from nova0.objects.errors import DriverError, VolumeError
 from tests.operations import world as worlds
 from tests.operations.client import HOST
+from tests.operations.test_backup_copies import backups, console, outcome_of, watched_copy  # noqa: F401
+from tests.operations.test_disk_restore import back_up, repository  # noqa: F401
 from tests.operations.test_workflows import OPERATIONS, commits, crash_at_commit, ended, start
 from tests.operations.world import HOSTS
 from tests.waiting import wait_until
@@ -85,12 +88,14 @@ def test_only_a_replicated_server_is_fenced_without_an_option(world):
 def test_nothing_may_tie_a_replicated_server_to_its_host(world):
     server, plain = world.boot(metadata=REPLICATED), world.new_volume(name="plain")
     mapping = {"source_type": "volume", "destination_type": "volume", "boot_index": -1, "uuid": plain}
+    large = {"source_type": "image", "uuid": world.image, "boot_index": 0, "volume_size": 900}
     [root] = world.show(server)["os-extended-volumes:volumes_attached"]
     retype = {"os-retype": {"new_type": "__DEFAULT__", "migration_policy": "on-demand"}}
     refusals = {
         "the unreplicated volume plain": world.attach_volume(server, plain).body,
-        "volume plain": world.create(metadata=REPLICATED, block_device_mapping_v2=[mapping]).body,
+        "launch it without replication": world.create(metadata=REPLICATED, block_device_mapping_v2=[mapping]).body,
         "cannot have the share": world.attach_share(server, world.new_share(server)).body,
+        "need 900 GiB": world.create(metadata=REPLICATED, block_device_mapping_v2=[mapping | large]).body,
         "boots from an ISO": world.create(metadata=REPLICATED, imageRef=world.iso).body,
         "--off": world.request("POST", f"/volume/v3/volumes/{root['id']}/action", retype).json(),
         "nova0 replicate": world.request(
@@ -117,6 +122,21 @@ def test_a_stopped_server_is_converted_in_both_directions_without_a_start(world,
     assert summary(world, local) == ("SHUTOFF", {}, ["fake"] * 2) and not leftovers(world)
     hosts = world.sql("SELECT DISTINCT host FROM volume")
     assert hosts == [(world.show(local)[HOST],)]
+
+
+def test_the_copy_of_a_boot_test_uses_a_local_pool(world, backups, console):  # noqa: F811
+    server = world.boot(metadata=REPLICATED)
+    back_up(world, backups)
+    test = gevent.spawn(outcome_of, world, backups, server)
+    watched_copy(world)
+    found = world.sql("SELECT backend FROM volume ORDER BY backend")
+    console.text = b"web login: "
+    assert test.get().result == "passed" and found == [("fake",), ("replicated",)]
+
+
+def test_a_conversion_enables_the_evacuation_that_was_disabled(world):
+    server = world.boot(metadata=REPLICATED | {"HA_Enabled": "False"})
+    assert convert(world, server)["status"] == "done" and world.show(server)["metadata"] == REPLICATED
 
 
 def test_a_running_server_stops_only_with_permission(world, local):

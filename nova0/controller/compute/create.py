@@ -11,6 +11,7 @@ import re
 import secrets
 import string
 from dataclasses import dataclass, field
+from itertools import compress
 from typing import Any
 
 import msgspec
@@ -260,6 +261,8 @@ def _replicated(
             "A server cannot be replicated while it boots from an ISO: run `nova0 replicate SERVER` later."
         )
     is_new = [one["destination_type"] == "volume" and one["source_type"] in ("image", "blank") for one in devices]
+    if route is None:
+        replication.require_capacity(sum(one.get("volume_size") or 0 for one in compress(devices, is_new)))
     return [
         one | {"volume_type": one.get("volume_type") or POOL} if new else one
         for one, new in zip(devices, is_new, strict=True)

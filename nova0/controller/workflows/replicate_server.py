@@ -26,13 +26,12 @@ from nova0.controller.servers import driver_support, preconditions
 from nova0.controller.servers.server_actions import begin
 from nova0.controller.volume import attachments, quotas, types, volumes, work
 from nova0.controller.volume.encryption import keys
-from nova0.controller.volume.scheduler import pools
 from nova0.controller.volume.servers import life, mappings, replication
 from nova0.controller.volume.service import volume_actions
 from nova0.controller.volume.tables import VolumeRow
 from nova0.controller.workflows.relocation import Relocation, RelocationState
 from nova0.objects.ceph import POOL
-from nova0.objects.instance import REPLICATED_PROPERTY
+from nova0.objects.instance import REPLICATED_PROPERTY, is_replicated, opts_in
 from nova0.objects.states import VmState
 
 GIB = 1 << 30
@@ -179,7 +178,9 @@ class ReplicateServer(Relocation[ReplicationState]):
                 replication.refuse(replication.ties(row))
             replication.set_property(row, replicated=self.state.is_wanted)
 
-        if server.metadata.get(REPLICATED_PROPERTY) != ("true" if self.state.is_wanted else None):
+        is_evacuated = is_replicated(server.metadata) and opts_in(server.metadata, True)
+        is_done = is_evacuated if self.state.is_wanted else REPLICATED_PROPERTY not in server.metadata
+        if not is_done:
             self.context.store.write(write)
             self.caller.services.guests.update_metadata(server.uuid)
 
@@ -226,12 +227,9 @@ def _check_replication(caller: Caller, server: InstanceRow, moving: list[VolumeR
         if names := ", ".join(one.name for one in server_snapshots.on_host(server.uuid)):
             raise Conflict(f"The conversion would lose the server's snapshots ({names}). Delete them first.")
         quotas.check(server.project_id, types.find(POOL, caller.context), volumes=1, gigabytes=root_gb)
-    free_gb = max((one.room_gb for one in pools.everything(lambda _: True) if one.pool.is_replicated), default=0)
-    if (needed_gb := root_gb + sum(one.size_gb for one in moving)) > max(free_gb, 0):
-        raise Conflict(
-            f"The server's disks need {needed_gb} GiB, and the replicated storage has less. An administrator can run "
-            "`nova0 ceph grow SIZE`."
-        )
+    if not replication.working_pools():
+        raise Conflict("The replicated storage is unavailable. An administrator can run `nova0 ceph status`.")
+    replication.require_capacity(root_gb + sum(one.size_gb for one in moving))
 
 
 def _new_type(volume: VolumeRow, context: RequestContext, *, replicated: bool) -> str:

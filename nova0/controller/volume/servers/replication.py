@@ -6,15 +6,17 @@ from collections.abc import Iterator
 
 from nova0.controller.conductor.operation import set_instance
 from nova0.controller.db.compute_tables import InstanceRow
-from nova0.controller.errors import BadRequest
+from nova0.controller.errors import BadRequest, Conflict
 from nova0.controller.servers import preconditions
 from nova0.controller.volume import attachments, types
+from nova0.controller.volume.scheduler import pools
 from nova0.controller.volume.tables import VolumeRow
 from nova0.controller.volume.type_tables import VolumeTypeRow
 from nova0.objects import pci
 from nova0.objects.ceph import POOL
-from nova0.objects.instance import REPLICATED_PROPERTY, GuestSpec, is_replicated
+from nova0.objects.instance import HA_PROPERTY, REPLICATED_PROPERTY, GuestSpec, is_replicated, opts_in
 from nova0.objects.share import on_hosts
+from nova0.objects.states import VmState
 
 SERVICE_VERSION = 13  # Such a host fences its replicated servers without the option self_fence_s.
 
@@ -24,6 +26,19 @@ def require_support() -> None:
     if not ((row := VolumeTypeRow.one("name", POOL)) and types.is_replicated(row)):
         raise BadRequest("This cloud has no replicated storage. An administrator must run `nova0 addon enable ceph`.")
     preconditions.all_hosts_have(SERVICE_VERSION, "A replicated server")
+
+
+def working_pools() -> list[pools.PoolView]:
+    return [one for one in pools.everything(lambda _: True) if one.pool.is_replicated and not one.pool.trouble]
+
+
+def require_capacity(needed_gb: int) -> None:
+    """Raise Conflict if the replicated storage works, and cannot reserve this much more."""
+    if (views := working_pools()) and needed_gb > (free_gb := max(0, *(one.room_gb for one in views))):
+        raise Conflict(
+            f"The server's disks need {needed_gb} GiB, and the replicated storage has {free_gb} GiB left. An "
+            "administrator can run `nova0 ceph grow SIZE`."
+        )
 
 
 def host_parts(spec: GuestSpec) -> Iterator[str]:
@@ -63,14 +78,15 @@ def check_volume(server_id: str | None, volume: VolumeRow, kind: VolumeTypeRow) 
     """Raise BadRequest if the server is replicated, and a volume of this type would not be."""
     server = InstanceRow.one("uuid", server_id) if server_id else None
     if server and is_replicated(server.metadata) and not types.is_replicated(kind):
-        raise BadRequest(
-            f"A replicated server cannot have {_local(volume)}. Use a volume of the type {POOL}, or run "
-            f"`nova0 replicate {server.uuid} --off`."
-        )
+        is_new = server.vm_state == VmState.BUILDING
+        other = "launch it without replication" if is_new else f"run `nova0 replicate {server.uuid} --off --restart`"
+        raise BadRequest(f"A replicated server cannot have {_local(volume)}. Use the volume type {POOL}, or {other}.")
 
 
 def set_property(server: InstanceRow, *, replicated: bool) -> None:
-    others = {key: value for key, value in server.metadata.items() if key != REPLICATED_PROPERTY}
+    """Set or remove the property. Replication also ends an earlier refusal of automatic evacuation."""
+    dropped = {REPLICATED_PROPERTY, *([HA_PROPERTY] if replicated and not opts_in(server.metadata, True) else [])}
+    others = {key: value for key, value in server.metadata.items() if key not in dropped}
     set_instance(server.uuid, metadata=others | ({REPLICATED_PROPERTY: "true"} if replicated else {}))
 
 
