@@ -40,7 +40,7 @@ def start(cloud: Cloud, kind: str, body: dict[str, Any]) -> Operation:
 
 def wait(cloud: Cloud, operation: Operation, *, quiet: bool = False) -> Operation:
     """Show the operation's progress and return its final state. Raise Failure unless it succeeds."""
-    for _ in results(cloud, operation, quiet=quiet):
+    for _ in results(cloud, operation, quiet=quiet, are_printed=False):
         pass
     check(cloud, operation)
     return operation
@@ -52,14 +52,16 @@ def check(cloud: Cloud, operation: Operation) -> None:
         raise Failure(cloud.qualify_hints(operation["error"]))
 
 
-def results(cloud: Cloud, operation: Operation, *, quiet: bool = False) -> Iterator[dict[str, Any]]:
+def results(
+    cloud: Cloud, operation: Operation, *, quiet: bool = False, are_printed: bool = True
+) -> Iterator[dict[str, Any]]:
     """Show progress and yield each result until the operation ends. This updates `operation` in place."""
     progress, seen = Progress(quiet=quiet), 0
     hint = f"the operation continues; see `nova0 operation wait {operation['id']}` or `nova0 operation cancel --help`"
     try:
         for state in states(cloud, operation["id"]):
             operation |= state
-            if new := state["results"][seen:]:
+            if are_printed and (new := state["results"][seen:]):
                 progress.end()
                 progress, seen = Progress(quiet=quiet), seen + len(new)
                 yield from new

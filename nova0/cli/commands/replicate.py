@@ -1,7 +1,8 @@
 """Move the disks of a server into the replicated storage, so that it survives the loss of its host.
 
 A virtual machine's volumes move while it runs. A local root disk and a container's volumes need --restart, and the
-server then stays off while they are copied. A local root disk passes through a temporary image on the controller.
+server then stays off while they are copied. A local root disk passes through a temporary image on the controller, and
+the server may then start on another host.
 
 With --off, the disks become ordinary volumes on the server's host, and the server is no longer evacuated automatically.
 

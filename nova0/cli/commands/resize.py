@@ -1,6 +1,7 @@
 """Change a server's size or flavor. The server restarts, possibly on another host.
 
-Until you confirm the resize, the old disk is kept and you can revert to it.
+Until you confirm the resize, the old disk is kept and you can revert to it. A root volume, such as that of a
+replicated server, keeps its size: use `nova0 volume extend`.
 
 Example:
     $ nova0 resize web1 m1.small
@@ -60,6 +61,8 @@ def run(args: argparse.Namespace) -> Result:
         flavor = nouns.FLAVOR.find(cloud, args.flavor)
     if resizes:
         following.run(cloud, args, server, "resize", {"flavorRef": flavor["id"]})
+        if not server["image"] and (args.flavor or "disk" in given):
+            details.warn_of_smaller_root(cloud, server["id"], flavor["id"])
     if args.confirm:
         following.run(cloud, args, server, "confirmResize")
     host_dependencies.warn(cloud, server["id"], is_moving=args.no_wait)

@@ -52,6 +52,7 @@ def _lines(server: dict[str, Any]) -> Iterator[tuple[str, str | None]]:
     yield "restarts", str(server["restarts"] or "")
     yield "last exit", None if server["last_exit_status"] is None else f"status {server['last_exit_status']}"
     yield from ((key, server[key]) for key in ("cell", "host", "image"))
+    yield "replicated", "yes" if server["replicated"] else None
     yield from application_settings.lines(server["application"]) if server["application"] else ()
     yield "size", f"{sizes.described(server['flavor'])} ({server['flavor']['name']})"
     yield from resource_usage.lines(server["usage"])

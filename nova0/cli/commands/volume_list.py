@@ -1,6 +1,7 @@
 """List the project's volumes or volume snapshots.
 
-Administrators, and users on the controller's machine, also see the host and pool of each volume.
+Administrators, and users on the controller's machine, also see the host and pool of each volume. A replicated volume
+does not depend on that host, which only manages it.
 
 Example:
     $ nova0 volume list

@@ -6,6 +6,7 @@ import time
 from contextlib import suppress
 from typing import Any
 
+from nova0.cli import terminal
 from nova0.cli.cloud import cells
 from nova0.cli.cloud.cloud import Cloud, NotFound
 from nova0.cli.failure import Failure
@@ -22,6 +23,7 @@ from nova0.cli.servers import (
 )
 from nova0.controller.auth import expiry as times
 from nova0.objects import server_properties
+from nova0.objects.instance import is_replicated, opts_in
 
 NAME_WAIT_S, POLL_INTERVAL_S = 8.0, 0.2
 
@@ -57,6 +59,7 @@ def collect(cloud: Cloud, server_id: str, *, with_secrets: bool = False) -> dict
         **exits.fields(exits.of_server(viewer, server_id)),
         "host": server.get("OS-EXT-SRV-ATTR:host"),
         "cell": cell,
+        "replicated": is_replicated(server["metadata"]) and opts_in(server["metadata"], True),
         "image": _image_name(cloud, server["image"]["id"]) if server["image"] else None,
         "flavor": {"name": flavor["original_name"], **{key: flavor[key] for key in ("vcpus", "ram", "disk")}},
         "addresses": [
@@ -83,6 +86,17 @@ def collect(cloud: Cloud, server_id: str, *, with_secrets: bool = False) -> dict
         "key": server["key_name"],
         "expires_at": times.of(server["metadata"]),
     }
+
+
+def warn_of_smaller_root(cloud: Cloud, server_id: str, flavor_id: str) -> None:
+    """Warn if the root volume of a server, which is its first volume, is smaller than the flavor's disk."""
+    size_gb = cloud.get("compute", f"/flavors/{flavor_id}")["flavor"]["disk"]
+    for root in collect(cloud, server_id)["volumes"][:1]:
+        if (root["size"] or size_gb) < size_gb:
+            terminal.complain(
+                f"warning: the root disk is a volume, and still has {root['size']} GiB: run "
+                f"`nova0 volume extend {root['id']} {size_gb}`, and then restart the server"
+            )
 
 
 def lan_name(cloud: Cloud, server_id: str, *, waits: bool = False) -> str | None:

@@ -47,6 +47,10 @@ def test_a_server_with_a_root_volume_is_rescued_and_rebuilt_from_its_own_image(l
     assert stores.sql(lab.state / "store.sqlite", "SELECT state FROM operation WHERE kind = 'volume.reimage'") == [
         ("done",)
     ]
+    warning = lab.run("resize", "rooted", "m1.small", "--confirm").stderr
+    assert "still has" in lab.run("resize", "rooted", "--disk", "30G", "--confirm").stderr
+    root = lab.json("show", "rooted")["volumes"][0]
+    assert f"still has 1 GiB: run `nova0 volume extend {root['id']} " in " ".join(warning.split())
     lab.run("rm", "rooted")
 
 
