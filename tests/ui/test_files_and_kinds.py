@@ -127,6 +127,33 @@ def test_replication_is_offered_once_the_cloud_has_its_volume_type(cloud, visit)
     tab.main.locator("[name=replicated]").check()
     tab.main.locator("[name=name]").fill("kept")
     tab.click("Launch")
-    expect(tab.status).to_be_visible()
+    expect(tab.card("Details")).to_contain_text("ReplicatedYes")
+    tab.click("Add a volume")
+    with tab.page.expect_request(lambda one: one.method == "POST" and one.url.endswith("/volumes")) as sent:
+        tab.answer()
+    assert sent.value.post_data_json["volume"]["volume_type"] == "replicated"
+    tab.page.reload()  # This cloud has no pool for the type, so the dialog stays open.
+    tab.go("volumes")
+    tab.click("Add a volume")
+    tab.dialog.locator("[name=replicated]").check()
+    tab.answer({"name": "mirrored"})
+    expect(tab.row("mirrored")).to_contain_text("Replicated")
     tab.go("servers")
     expect(tab.row("kept")).to_contain_text("Yes")
+
+
+def test_the_page_of_a_container_with_a_root_volume_offers_what_a_container_has(cloud, visit):
+    tab = visit()
+    tab.go("launch")
+    tab.main.get_by_text("More options").click()
+    tab.main.locator("[name=onVolume]").check()
+    tab.click("Launch")
+    expect(tab.status).to_have_text("Running")
+    expect(tab.card("Volumes")).to_contain_text("/dev/vda")
+    server = cloud.ask("GET", f"/v2.1/servers/{re.search('[0-9a-f-]{36}', tab.page.url)[0]}")["server"]
+    action = {"os-set_image_metadata": {"metadata": {"hw_vm_mode": "exe"}}}
+    cloud.ask("POST", f"/volume/v3/volumes/{server['os-extended-volumes:volumes_attached'][0]['id']}/action", action)
+    tab.page.reload()
+    expect(tab.card("Details")).to_contain_text("KindContainer")
+    tab.click("Resize")
+    expect(tab.dialog).to_contain_text("keeps its size")

@@ -92,7 +92,7 @@ export function operationEnded(id, report = () => {}) {
 }
 
 /** Gives each container that has a root volume the image which the Compute API omits. The first volume is the root. */
-async function addRootImages(listed) {
+export async function addRootImages(listed) {
   const rootOf = (server) => !server.image && server["os-extended-volumes:volumes_attached"]?.[0]?.id;
   const ids = listed.map(rootOf).filter(Boolean);
   if (!ids.length) return;
@@ -101,7 +101,7 @@ async function addRootImages(listed) {
   const images = new Map(roots.map((one) => [one?.id, one?.volume_image_metadata]));
   for (const server of listed) {
     const properties = images.get(rootOf(server));
-    if (properties?.hw_vm_mode === "exe") server.image = { id: properties.image_id, properties };
+    if (properties?.hw_vm_mode === "exe") server.image = { id: properties.image_id, properties, isOnVolume: true };
   }
 }
 

@@ -9,8 +9,8 @@ import { buttonsColumn, Table, timeColumn } from "../table.js";
 import { html } from "../view.js";
 import { Badge, Card, loaded, Screen } from "../widgets.js";
 import { filesAction } from "./backup_files.js";
-import { mountsVolumes, serverMode, supports, useDrivers } from "./server/drivers.js";
-import { bootableImages, imageOptions, MOUNT, mountProperties, READ_ONLY } from "./server/choices.js";
+import { isReplicated, mountsVolumes, serverMode, supports, useDrivers } from "./server/drivers.js";
+import { bootableImages, hasReplicatedStorage, imageOptions, MOUNT, mountProperties, READ_ONLY, REPLICATED_TYPE } from "./server/choices.js";
 import { Graphs, spaceColumn, useUsage } from "./usage.js";
 
 const SAME = {
@@ -27,6 +27,7 @@ const isFree = (one) => one.status === "available" || (one.multiattach && one.st
 /** Returns whether only containers have a volume, so that another container of their host can join them. */
 export const isShareable = (one, all) => one.status === "in-use" && !one.multiattach
   && one.attachments.every(({ server_id }) => all.some((server) => server.id === server_id && mountsVolumes(serverMode(server))));
+const typeFor = (replicated) => (replicated ? REPLICATED_TYPE : undefined);
 const sizeField = (initial, least) => ({ name: "size", label: t("Size (GiB)"), type: "number", min: least, initial });
 const pathField = (server) => server && mountsVolumes(serverMode(server))
   && { name: "path", label: t("Path in the container"), pattern: "/.+", optional: true, hint: t("The default is /mnt/DEVICE, such as /mnt/vdb.") };
@@ -47,8 +48,10 @@ async function add() {
       { name: "name", label: t("Name") },
       sizeField(10, 1),
       { name: "imageRef", label: t("Image"), options: [["", t("None")], ...imageOptions(await bootableImages())], optional: true },
+      (await hasReplicatedStorage()) && { name: "replicated", label: t("Replicated"), type: "checkbox" },
     ],
-    run: ({ name, size, imageRef }) => volume.post("/volumes", { volume: { name, size: Number(size), imageRef: imageRef || undefined } }),
+    run: ({ name, size, imageRef, replicated }) =>
+      volume.post("/volumes", { volume: { name, size: Number(size), imageRef: imageRef || undefined, volume_type: typeFor(replicated) } }),
   });
 }
 
@@ -66,7 +69,7 @@ function addAttached(server) {
     title: t("Add a volume"),
     fields: [{ name: "name", label: t("Name"), initial: `${server.name}-data` }, sizeField(10, 1), pathField(server)],
     run: ({ name, size, path }) => holding(async () => {
-      let created = (await volume.post("/volumes", { volume: { name, size: Number(size) } })).volume;
+      let created = (await volume.post("/volumes", { volume: { name, size: Number(size), volume_type: typeFor(isReplicated(server)) } })).volume;
       while (created.status === "creating") {
         await sleep(POLL_INTERVAL_MS);
         created = (await volume.get(`/volumes/${created.id}`)).volume;
@@ -175,7 +178,8 @@ function Backups({ backups, volumes }) {
 const firstColumns = () => [
   { title: t("Name"), class: "main", cell: nameOf },
   { title: t("Status"), cell: statusBadge },
-  { title: t("Size"), class: "wide", order: (one) => one.size, cell: (one) => html`${gib(one.size)} ${one.encrypted && html`<${Badge} tone="idle">${t("Encrypted")}<//>`}` },
+  { title: t("Size"), class: "wide", order: (one) => one.size, cell: (one) => html`${gib(one.size)} ${one.encrypted && html`<${Badge} tone="idle">${t("Encrypted")}<//>`}
+    ${one.volume_type === REPLICATED_TYPE && html`<${Badge} tone="idle">${t("Replicated")}<//>`}` },
 ];
 
 export function ServerVolumes({ server }) {

@@ -65,5 +65,6 @@ export const startFields = (metadata = {}) => [
 /** Returns the server properties for the values of `startFields`. An empty field gives undefined, which JSON omits. */
 export const startProperties = ({ startOrder, startDelay }) => ({ [START_ORDER]: startOrder || undefined, [START_DELAY]: startDelay || undefined });
 
+export const REPLICATED_TYPE = "replicated";
 export const hasReplicatedStorage = async () =>
-  (await volume.list("/types", "volume_types")).some((one) => one.name === "replicated" && /true/i.test(one.extra_specs?.replication_enabled ?? ""));
+  (await volume.list("/types", "volume_types")).some((one) => one.name === REPLICATED_TYPE && /true/i.test(one.extra_specs?.replication_enabled ?? ""));

@@ -4,7 +4,7 @@ import { Console } from "../../consoles/console.js";
 import { attempt, toast } from "../../dialog.js";
 import { quoted } from "../../format.js";
 import { t } from "../../language.js";
-import { useData } from "../../live.js";
+import { addRootImages, useData } from "../../live.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../../view.js";
 import { download, loaded, Menu, Screen, Tabs } from "../../widgets.js";
 import { Operations, useOperations } from "../../workflows.js";
@@ -103,9 +103,15 @@ function tabsOf(server) {
   };
 }
 
+async function readServer(id) {
+  const found = await compute.get(`/servers/${id}`).catch(unlessGone);
+  if (found) await addRootImages([found.server]);
+  return found;
+}
+
 export function Server({ id, words: [tab = "", ...words] }) {
   const isId = /^[0-9a-f-]{36}$/.test(id); // a link that somebody sent must not choose what is asked of the API
-  const state = useData([{ kind: "servers", id }, "hosts"], async () => (isId ? compute.get(`/servers/${id}`).catch(unlessGone) : null));
+  const state = useData([{ kind: "servers", id }, "hosts"], async () => (isId ? readServer(id) : null));
   const troubles = useData([{ kind: "servers", id }, "hosts"], () => nova0.get("/troubles")).data?.troubles ?? [];
   const exits = useExits()({ id });
   const cells = useCells();

@@ -8,6 +8,7 @@ export const [VM, CONTAINER, INSTANT, OCI] = ["hvm", "exe", "instant", "oci"]; /
 export const INSTANT_PROPERTY = "nova0:instant";
 export const REPLICATED_PROPERTY = "nova0:replicated";
 export const isReplicated = (server) => server.metadata?.[REPLICATED_PROPERTY] === "true";
+export const hasRootVolume = (server) => !server.image || Boolean(server.image.isOnVolume);
 let drivers = [];
 
 export async function readDrivers() {

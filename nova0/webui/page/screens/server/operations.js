@@ -8,7 +8,7 @@ import { html } from "../../view.js";
 import { startOperation } from "../../workflows.js";
 import { listShares, whyPinned } from "../shares.js";
 import { bootableImages, flavorOfSize, hasReplicatedStorage, imageOptions, sizeFields, startFields, startProperties } from "./choices.js";
-import { imageKind, isOci, isReplicated, isSpare, supports } from "./drivers.js";
+import { hasRootVolume, imageKind, isOci, isReplicated, isSpare, supports } from "./drivers.js";
 import { SNAPSHOT_STATES, takeSnapshot } from "./snapshots.js";
 import { hostOf, neverStarted, taskOf, volumesOf } from "./status.js";
 import { dataLoss, readApplication, update } from "./updates.js";
@@ -142,7 +142,8 @@ async function resize([server]) {
   const { vcpus, ram, disk } = server.flavor;
   ask({
     title: t("Resize"),
-    text: t("The server will restart. Afterwards, confirm or revert the resize."),
+    text: html`<p>${t("The server will restart. Afterwards, confirm or revert the resize.")}</p>
+      ${hasRootVolume(server) && html`<p>${t("The root disk is a volume and keeps its size. Extend it under Volumes.")}</p>`}`,
     fields: [
       { name: "flavorRef", label: t("Size"), options: [["", t("Custom size below")], ...options], optional: true },
       ...sizeFields({ vcpus, ram, disk }, { disk }),

@@ -17,7 +17,7 @@ import { ServerVolumes } from "../volumes.js";
 import { Application } from "./application.js";
 import { bootableImages, marked, MOUNT, START_DELAY, START_ORDER } from "./choices.js";
 import { Connect } from "./connect.js";
-import { isOci, serverKind, supports } from "./drivers.js";
+import { isOci, isReplicated, REPLICATED_PROPERTY, serverKind, supports } from "./drivers.js";
 import { rebuild, saveAsImage } from "./operations.js";
 import { useRestorePoints } from "./restore_points.js";
 import { hostOf } from "./status.js";
@@ -55,6 +55,7 @@ function Details({ server, source, cell, exits }) {
     [t("Kind"), serverKind(server)],
     [t("Image"), source ? nameOf(source) : server.image?.id],
     [t("Size"), flavor.original_name.startsWith("custom-") ? flavorSize(flavor) : `${flavorSize(flavor)} (${flavor.original_name})`],
+    [t("Replicated"), isReplicated(server) && t("Yes")],
     [t("SSH key"), server.key_name],
     [t("Cell"), cell?.name],
     [t("Host"), hostOf(server)],
@@ -132,7 +133,7 @@ function ImagesAndBackups({ server }) {
 export function Summary({ server, cell, exits }) {
   const imageId = server.image?.id;
   const source = useData([], async () => (imageId ? image.get(`/images/${imageId}`).catch(unlessGone) : null), [imageId]).data;
-  const properties = Object.entries(server.metadata ?? {}).filter(([key]) => !key.startsWith(MOUNT) && ![START_ORDER, START_DELAY].includes(key));
+  const properties = Object.entries(server.metadata ?? {}).filter(([key]) => !key.startsWith(MOUNT) && ![START_ORDER, START_DELAY, REPLICATED_PROPERTY].includes(key));
   return html`<div class="cards pairs"><${Connect} server=${server} image=${source} /><${Details} server=${server} source=${source} cell=${cell} exits=${exits} /></div>
     ${isOci(server) && html`<${Application} server=${server} cell=${cell} />`}
     <${Graphs} hasLive path="/servers/${server.id}" memory=${server.flavor.ram} status=${server.status}
