@@ -1,4 +1,4 @@
-"""Measures the Ceph add-on on three machines: idle cost, the waits of a writer, and memory after a load. It needs root.
+"""Measures the Ceph add-on on three machines: the waits of a writer, idle cost, and memory after a load. It needs root.
 
 All machines share this one's CPUs and disk. With the defaults, it takes about two hours.
 """
@@ -95,17 +95,19 @@ def main() -> None:
             site.add_host()
         site.first.run("addon", "enable", "ceph", "--size", "6G")
         site.wait_until_safe()
-        version, (cpu, written) = site.status()["disks"][0]["version"], idle(site, args.idle)
-        rows = [
-            (f"Idle CPU of a host's daemons over {args.idle} s, % of a core", "≤ 2", f"{cpu:.1f}"),
-            ("Their idle writes, GB a day", "≤ 10", f"{written:.1f}"),
-            ("Longest wait of a writer after a power cut, s", "≤ 30", f"{longest_wait(site, is_planned=False):.1f}"),
-            ("The same during an orderly reboot, s", "≤ 5", f"{longest_wait(site, is_planned=True):.1f}"),
-        ]
+        version, rows = site.status()["disks"][0]["version"], []
+
+        def add_row(*cells: str) -> None:
+            rows.append(cells)
+            print(*cells, sep=" | ", file=sys.stderr, flush=True)
+
+        add_row("Longest wait of a writer after a power cut, s", "≤ 30", f"{longest_wait(site, is_planned=False):.1f}")
+        add_row("The same during an orderly reboot, s", "≤ 5", f"{longest_wait(site, is_planned=True):.1f}")
+        cpu, written = idle(site, args.idle)
+        add_row(f"Idle CPU of a host's daemons over {args.idle} s, % of a core", "≤ 2", f"{cpu:.1f}")
+        add_row("Their idle writes, GB a day", "≤ 10", f"{written:.1f}")
         peak = f"{memory_mib(site, args.writes):.0f}"
-        rows.append(
-            (f"Peak memory of a host's daemons after {args.writes:,} writes and a recovery, MiB", "≤ 1024", peak)
-        )
+        add_row(f"Peak memory of a host's daemons after {args.writes:,} writes and a recovery, MiB", "≤ 1024", peak)
     lines = [f"{measured(f'Ceph {version}')}.", "", "| Measurement | Goal | Result |", "|---|---|---|"]
     print(text := "\n".join([*lines, *(f"| {' | '.join(row)} |" for row in rows)]))
     save_report("replication", text)
