@@ -78,6 +78,7 @@ class Ceph(Feature, CephHostAPI):
             )
         if failure := self._failure():
             remedy = f"fix the cause, or copy the data from the other hosts with `nova0 ceph replace {self._host}`"
+            remedy += ". If no other host has a copy, restore the servers and run `nova0 addon disable ceph --force`"
             title = f"The replicated storage on {self._host} has failed"
             found.append(Trouble(what=failure, remedy=remedy, key="ceph daemon", title=title))
         if self._local and any(one.is_outdated() for one in self._local.daemons.values()):
