@@ -7,6 +7,7 @@ import logging
 from collections import Counter
 
 import pytest
+from msgspec.structs import replace
 
 from nova0.controller.compute.operations import evacuate
 from nova0.controller.hosts import fence_command
@@ -14,6 +15,7 @@ from nova0.controller.hosts.liveness import HostLiveness
 from nova0.host.compute import self_fence
 from nova0.host.compute.self_fence import SelfFencing
 from nova0.host.operations import by_person
+from nova0.host.volumes.fake import FakeVolumeDriver
 from nova0.objects.errors import NoValidHost, StartRefused
 from nova0.system import clock
 from tests.operations import checker
@@ -265,14 +267,29 @@ def test_silence_alone_evacuates_nothing(world, passes, switch, option, caplog, 
     )
 
 
-def test_one_whose_root_is_a_volume_goes_too_unless_the_silent_host_keeps_that(world, servers, passes):
-    def backed(keeper):
-        kept_there = lambda id: world.sql("SELECT host FROM volume WHERE id = ?", id) == [(keeper,)]  # noqa: E731
-        volume = next(filter(kept_there, (world.new_volume(imageRef=world.image) for _ in range(12))))
-        root = {"source_type": "volume", "destination_type": "volume", "uuid": volume, "boot_index": 0}
-        return world.boot(host="lab1", imageRef="", block_device_mapping_v2=[root], **OPTS_IN)
+def backed(world, keeper):
+    kept_there = lambda id: world.sql("SELECT host FROM volume WHERE id = ?", id) == [(keeper,)]  # noqa: E731
+    volume = next(filter(kept_there, (world.new_volume(imageRef=world.image) for _ in range(12))))
+    root = {"source_type": "volume", "destination_type": "volume", "uuid": volume, "boot_index": 0}
+    return world.boot(host="lab1", imageRef="", block_device_mapping_v2=[root], **OPTS_IN)
 
-    goes, stays = backed("lab2"), backed("lab1")
+
+def test_an_evacuation_waits_while_the_pool_is_full(world, servers, passes, monkeypatch):
+    server, pool = backed(world, "lab2"), FakeVolumeDriver.pool
+    with monkeypatch.context() as patch:
+        patch.setattr(FakeVolumeDriver, "pool", lambda one: replace(pool(one), states=("full",)))
+        world.machines["lab2"].resources.report()
+        passes(0)
+        isolate(world, "lab1")
+        passes(2 * LEASE_S + 10)
+        assert evacuations(world, server) == [] and "is full" in world.machines[CONTROLLER].auto_evacuation.look()
+    world.machines["lab2"].resources.report()
+    passes(LEASE_S / 2)
+    assert evacuations(world, server) == ["done"]
+
+
+def test_one_whose_root_is_a_volume_goes_too_unless_the_silent_host_keeps_that(world, servers, passes):
+    goes, stays = backed(world, "lab2"), backed(world, "lab1")
     passes(0)
     isolate(world, "lab1")
     passes(LEASE_S + 5)

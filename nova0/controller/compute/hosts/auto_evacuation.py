@@ -19,10 +19,11 @@ from nova0.controller.compute.hosts import compute_services
 from nova0.controller.compute.operations import evacuate
 from nova0.controller.conductor.operation import OperationContext
 from nova0.controller.db.compute_tables import HostRow, InstanceRow
-from nova0.controller.errors import ApiError
+from nova0.controller.errors import ApiError, Conflict
 from nova0.controller.hosts import fence_command, fences, host_records
 from nova0.controller.servers import server_actions
 from nova0.controller.volume import attachments
+from nova0.controller.volume.scheduler import pools
 from nova0.controller.volume.tables import VolumeExportRow, VolumeRow
 from nova0.mesh.bus import Member, Status
 from nova0.mesh.errors import MeshError
@@ -207,8 +208,17 @@ class AutoEvacuation:
         row, server = HostRow.known("host", seen.host), InstanceRow.known("uuid", uuid)
         is_back = row.lease_renewed_at != seen.lease_renewed_at or self._outages.get(row.host) is not outage
         if server.host == row.host and not is_back:
+            _refuse_full_pool(server)
             body = evacuate.EvacuateOptions(self_fenced=not outage.is_off)
             server_actions.begin_task("evacuate", evacuate.AUTOMATIC, uuid, server_actions.system_context(server), body)
+
+
+def _refuse_full_pool(server: InstanceRow) -> None:
+    """Raise Conflict while a volume's pool is full, because the start on the new host would fail for good."""
+    full = {(one.host, one.pool.backend) for one in pools.everything(lambda _: True) if "full" in one.pool.states}
+    for volume in (VolumeRow.known("id", one.volume_id) for one in attachments.of_server(server.uuid)):
+        if (volume.host, volume.backend) in full:
+            raise Conflict(f"waiting, because the pool {volume.backend} is full")
 
 
 def _opting_in(host: str, reachable: set[Any], alive: set[str]) -> tuple[HostRow | None, list[InstanceRow]]:
