@@ -288,3 +288,7 @@ def test_a_container_is_deleted_or_restarted_after_its_storage_or_its_controller
     with stopped(cloud.ceph.osd.pid):
         assert cloud.act(server, "forceDelete").status == 202
         wait_until(lambda: not (cloud.host_dirs["lab3"] / "lxc" / server).exists(), "it is killed", timeout_s=55)
+    cloud.ceph.run("rados", "-p", "volumes", "ls")  # This waits until the OSD serves requests again.
+    cloud.wait_idle()
+    for (volume,) in cloud.sql("SELECT id FROM volume WHERE status = 'error_deleting'"):  # Its deletion has timed out.
+        assert cloud.request("POST", f"/volume/v3/volumes/{volume}/action", {"os-force_delete": {}}).ok
