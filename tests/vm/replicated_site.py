@@ -39,6 +39,14 @@ class Site(MixedLab):
         rows = json.loads(self.nova0(min(self.hosts.keys() - self.off), "failover", "status", "--json", check=False))
         return next(one["host"] for one in rows["copies"] if one["role"] == "leader")
 
+    def doctor(self):
+        """Return the report of the leader, which alone lists the health issues."""
+        return " ".join(self._run(self.leader(), ("doctor",), 200, "").stdout.split())
+
+    def ceph(self, *words):
+        host = self.hosts[min(self.hosts.keys() - self.off)]
+        return host.run("ceph", "-c", str(host.state_dir / "ceph/ceph.conf"), *words)
+
     def launch_replicated(self, image, name, *options):
         return json.loads(self.do("launch", image, name, "--replicated", "--lan", *options, "--json"))["lan_address"]
 
@@ -61,6 +69,12 @@ class Site(MixedLab):
         for name in names:
             self.nova0(name, "up", "--daemon", timeout_s=180)
         self.off -= set(names)
+
+    def reinstall(self, name, token):
+        """Empty the disk of a machine that is off, and join it again with the same name and address."""
+        run("find", str(self.hosts[name].state_dir), "-mindepth", "1", "!", "-name", ".nova0", "-delete")
+        self.nova0(name, "join", "-", "--daemon", "--host", name, said=token, timeout_s=180)
+        self.off.remove(name)
 
     def wait_until_whole(self):
         for words in (("failover", "status"), ("ceph", "status")):

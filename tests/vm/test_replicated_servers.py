@@ -8,6 +8,7 @@ import time
 
 import pytest
 
+from tests.faults.ceph_site import full_pool
 from tests.vm import popular_images, replicated_site
 from tests.vm.conftest import KEPT
 from tests.vm.hosts import run
@@ -63,11 +64,19 @@ def assert_each_runs_once(site, writers):
     assert [found.count(one.name) for one in writers] == [1] * len(writers)
 
 
+def gather(site, writers, host):
+    for one in writers:
+        if site.listed()[one.name]["host"] != host:
+            site.admin("migrate", one.name, host, "--cold")
+            one.start()
+
+
 def cut_and_recover(site, writers, host):
+    print(f"{host} loses its power, and the leader is {site.leader()}")
     began = time.monotonic()
     site.cut(host)
     wait_for_evacuation(site, writers, host, began)
-    assert host in site.admin("doctor")
+    wait_until(lambda: "the Ceph pool is degraded" in site.doctor(), site.doctor, timeout_s=200, interval_s=3)
     site.power_on(host)
     site.wait_until_whole()
     assert_each_runs_once(site, writers)
@@ -113,10 +122,7 @@ def test_a_drain_copies_no_disk_and_the_servers_come_back(site, writing):
 
 def test_the_servers_of_the_leaders_machine_start_elsewhere(site, writing):
     leader = site.leader()
-    for one in writing:
-        if site.listed()[one.name]["host"] != leader:
-            site.admin("migrate", one.name, leader, "--cold")
-            one.start()
+    gather(site, writing, leader)
     cut_and_recover(site, writing, leader)
 
 
@@ -158,6 +164,41 @@ def test_any_two_machines_bring_back_the_servers_after_a_power_cut_of_all(site, 
     assert_each_runs_once(site, writing)
 
 
+@pytest.mark.parametrize("remedy", ["free space", "grow"])
+def test_a_power_cut_while_the_pool_is_full_loses_no_record(site, writing, remedy):
+    def refusals():
+        logs = (one.state_dir / "log/controller.log" for one in site.hosts.values())
+        return sum(one.read_text(errors="replace").count("pool replicated is full") for one in logs)
+
+    gather(site, writing, "lab3")
+    with full_pool(site.ceph):
+        wait_until(lambda: "is full" in site.doctor(), site.doctor, timeout_s=200, interval_s=3)
+        began, before = time.monotonic(), refusals()
+        site.cut("lab3")
+        wait_until(lambda: refusals() > before, "the evacuation waits", timeout_s=400, interval_s=2)
+        if remedy == "grow":
+            site.power_on("lab3")
+            site.wait_until_whole()
+            site.admin("ceph", "grow", "11G")
+    wait_for_evacuation(site, writing, "no host" if remedy == "grow" else "lab3", began)
+    site.power_on(*site.off)
+    site.wait_until_whole()
+    assert_each_runs_once(site, writing)
+
+
+def test_an_empty_host_replaces_a_dead_one_and_takes_over_from_the_next(site, writing):
+    gather(site, writing, "lab3")
+    began = time.monotonic()
+    site.cut("lab3")
+    wait_for_evacuation(site, writing, "lab3", began)
+    site.admin("evict", "lab3", "--yes")
+    site.reinstall("lab3", site.admin("token", "--role", "controller").split()[-1])
+    wait_until(lambda: "nova0 ceph replace lab3" in site.doctor(), site.doctor, timeout_s=200, interval_s=3)
+    site.admin("ceph", "replace", "lab3", "--yes")
+    site.wait_until_whole()
+    cut_and_recover(site, writing, site.listed()["vm"]["host"])
+
+
 def test_thirty_power_cuts_lose_no_record(site, writing):
     for number in range(30):
         if number % 5 == 4:
@@ -166,6 +207,7 @@ def test_thirty_power_cuts_lose_no_record(site, writing):
             site.power_on(*site.hosts)
             wait_for_evacuation(site, writing, "all hosts", began)
             site.wait_until_whole()
+            assert_each_runs_once(site, writing)
         else:
             victim = site.leader() if number % 5 == 3 else site.listed()[writing[number % 5].name]["host"]
             cut_and_recover(site, writing, victim)
