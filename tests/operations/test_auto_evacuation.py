@@ -10,13 +10,13 @@ import pytest
 from msgspec.structs import replace
 
 from nova0.controller.compute.operations import evacuate
-from nova0.controller.hosts import fence_command
+from nova0.controller.hosts import fence_command, retry
 from nova0.controller.hosts.liveness import HostLiveness
 from nova0.host.compute import self_fence
 from nova0.host.compute.self_fence import SelfFencing
-from nova0.host.operations import by_person
+from nova0.host.operations import by_person, start
 from nova0.host.volumes.fake import FakeVolumeDriver
-from nova0.objects.errors import NoValidHost, StartRefused
+from nova0.objects.errors import NoValidHost, StartRefused, VolumeError
 from nova0.system import clock
 from tests.operations import checker
 from tests.operations.client import HOST
@@ -286,6 +286,23 @@ def test_an_evacuation_waits_while_the_pool_is_full(world, servers, passes, monk
     world.machines["lab2"].resources.report()
     passes(LEASE_S / 2)
     assert evacuations(world, server) == ["done"]
+
+
+@pytest.mark.parametrize(("failures", "status"), [(2, "ACTIVE"), (3, "ERROR")])
+def test_an_evacuated_server_waits_for_its_volumes(world, servers, passes, monkeypatch, failures, status):
+    server, connect, left = backed(world, "lab2"), start._connect_volumes, iter(range(failures))
+
+    def fail_at_first(guests, uuid):
+        if uuid == server and guests.host != "lab1" and next(left, None) is not None:
+            raise VolumeError("the host of the volume is unreachable")
+        connect(guests, uuid)
+
+    monkeypatch.setattr(start, "_connect_volumes", fail_at_first)
+    monkeypatch.setattr(retry, "AUTOMATIC_START", retry.RetryPolicy(max_attempts=3))
+    passes(0)
+    isolate(world, "lab1")
+    passes(2 * LEASE_S + 10)
+    assert (world.show(server)["status"], bool(runs_on(world, server))) == (status, status == "ACTIVE")
 
 
 def test_one_whose_root_is_a_volume_goes_too_unless_the_silent_host_keeps_that(world, servers, passes):

@@ -26,6 +26,7 @@ class RetryPolicy:
 
 TRANSFER = RetryPolicy(pause_s=2.0, max_attempts=30)  # An interrupted copy or mirror, which resumes where it stopped.
 UNKNOWN_RESULT = RetryPolicy(pause_s=2.0)  # Only the unreachable host knows whether a guest runs.
+AUTOMATIC_START = RetryPolicy(pause_s=10.0, max_attempts=30)  # An evacuated server's volumes are not ready yet.
 DELETION = RetryPolicy(pause_s=3.0)  # A server or volume is deleted for its user, but not yet on its host.
 DATABASE_OUTAGE = RetryPolicy(pause_s=0.5, max_attempts=4)  # The host needed the database while it was unavailable.
 VOLUME_STEP = RetryPolicy(pause_s=1.0)  # The option [volume] host_timeout sets its timeout.

@@ -209,12 +209,12 @@ class AutoEvacuation:
         is_back = row.lease_renewed_at != seen.lease_renewed_at or self._outages.get(row.host) is not outage
         if server.host == row.host and not is_back:
             _refuse_full_pool(server)
-            body = evacuate.EvacuateOptions(self_fenced=not outage.is_off)
+            body = evacuate.EvacuateOptions(self_fenced=not outage.is_off, is_automatic=True)
             server_actions.begin_task("evacuate", evacuate.AUTOMATIC, uuid, server_actions.system_context(server), body)
 
 
 def _refuse_full_pool(server: InstanceRow) -> None:
-    """Raise Conflict while a volume's pool is full, because the start on the new host would fail for good."""
+    """Raise Conflict while a volume's pool is full, because the server could not start on another host."""
     full = {(one.host, one.pool.backend) for one in pools.everything(lambda _: True) if "full" in one.pool.states}
     for volume in (VolumeRow.known("id", one.volume_id) for one in attachments.of_server(server.uuid)):
         if (volume.host, volume.backend) in full:

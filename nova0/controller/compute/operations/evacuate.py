@@ -12,18 +12,19 @@ import msgspec
 
 from nova0.controller.compute import create, migrations, server_snapshots, start_permission
 from nova0.controller.compute.operations.move import Move, MoveState
+from nova0.controller.conductor.base import retry_step
 from nova0.controller.conductor.kinds import ServerAction, Task, on_a_host
 from nova0.controller.conductor.operation import UNDO_TIMEOUT_S, Done, Failed, HostSilent, RetryAfter
 from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import HostRow, InstanceRow, MigrationRow
 from nova0.controller.db.operation_tables import OperationRow
 from nova0.controller.errors import BadRequest, NotFound
-from nova0.controller.hosts import deferred_calls
+from nova0.controller.hosts import deferred_calls, retry
 from nova0.controller.image import catalogue
 from nova0.controller.volume import attachments
 from nova0.controller.volume.tables import VolumeRow
 from nova0.mesh.errors import MeshError
-from nova0.objects.errors import NoValidHost
+from nova0.objects.errors import NoValidHost, VolumeError
 from nova0.objects.instance import Cdrom, storage_of
 from nova0.objects.states import TaskState, VmState
 
@@ -44,10 +45,13 @@ class EvacuateOptions(msgspec.Struct, frozen=True, kw_only=True):
     admin_password: str | None = None
     on_shared_storage: bool | None = None  # If it is given, it must match where the disk is stored.
     self_fenced: bool = False  # See EvacuateState.
+    is_automatic: bool = False
 
 
 class EvacuateState(MoveState):
     self_fenced: bool = False  # The source powered off this guest, but runs others. Only the controller sets this.
+    is_automatic: bool = False
+    failed_starts: int = 0
     surviving_snapshots: list[str] = msgspec.field(default_factory=list)
 
 
@@ -107,6 +111,7 @@ class Evacuate(Move[EvacuateState]):
             "runs": row.vm_state in (VmState.ACTIVE, VmState.ERROR) and not body.leave_stopped,
             "links": links,
             "self_fenced": body.self_fenced,
+            "is_automatic": body.is_automatic,
             **({} if keeps else new_password),
         }
 
@@ -159,13 +164,23 @@ class Evacuate(Move[EvacuateState]):
         if self.state.shares_disk:
             deferred_calls.enqueue(self.target).unlink_disk(self.uuid, source, old.spec.disk)
 
-    def start(self) -> Done:
-        """The old host loses its name for the disk first. Where that fails it stays owed."""
+    def start(self) -> Done | RetryAfter:
+        """Remove the old host's link to the disk, and start the guest.
+
+        An automatic evacuation waits for slow volumes, because their storage may be recovering from the same failure.
+        """
         if self.state.shares_disk:
             old_disk = self.context.store.read(lambda: MigrationRow.known("uuid", self.state.migration_id).old_disk)
             with suppress(MeshError):
                 self.compute(self.target).unlink_disk(self.uuid, self.source, old_disk)
-        return super().start()
+        try:
+            return super().start()
+        except (VolumeError, HostSilent) as error:
+            if not self.state.is_automatic or self.row.cancel or self.context.liveness.is_down(self.target):
+                raise
+            self.state.failed_starts += 1
+            self.next_round()
+            return retry_step(retry.AUTOMATIC_START, error, attempts=self.state.failed_starts)
 
     def give_back(self, row: InstanceRow) -> None:
         if self.state.self_fenced:  # its host may have come back meanwhile, and was refused the start

@@ -13,7 +13,15 @@ from msgspec import field
 
 from nova0.controller.compute.instance_view import plan
 from nova0.controller.compute.operations.staged import StagedOperation, StagedState
-from nova0.controller.conductor.operation import Commit, Done, Failed, message_of, record_fault, set_instance
+from nova0.controller.conductor.operation import (
+    Commit,
+    Done,
+    Failed,
+    RetryAfter,
+    message_of,
+    record_fault,
+    set_instance,
+)
 from nova0.controller.db.compute_tables import InstanceRow, spec_columns
 from nova0.controller.network import published_names
 from nova0.controller.scheduler.request import Request
@@ -143,7 +151,7 @@ class Replacement(StagedOperation[ReplacementStateT]):
     def switched(self, old: InstanceRow) -> None:
         """In the transaction of `switch`. `old`: the server as it was, at its new generation."""
 
-    def start(self) -> Done:
+    def start(self) -> Done | RetryAfter:
         if not self.runs:
             return Done()
         row, host = self.placed()
