@@ -6,11 +6,13 @@ import gevent
 import pytest
 from msgspec.structs import replace
 
+from nova0.controller.ceph import status
 from nova0.controller.compute.operations.snapshot import Snapshot
 from nova0.controller.volume import types
 from nova0.controller.volume.operations.migrate import Migrate
 from nova0.host.compute import self_fence
 from nova0.host.volumes.fake import FakeVolumeDriver
+from nova0.objects.ceph import ClusterStatus
 from nova0.objects.errors import DriverError, VolumeError
 from tests.operations import world as worlds
 from tests.operations.client import HOST
@@ -85,6 +87,12 @@ def test_only_a_replicated_server_is_fenced_without_an_option(world):
     wait_until(lambda: server in str(world.sql("SELECT self_fence FROM host")))
 
 
+@pytest.mark.parametrize(("quorum", "data"), [("abc", "safe"), ("ab", "degraded")])
+def test_clean_data_is_not_safe_while_a_monitor_is_missing(quorum, data):
+    cluster = ClusterStatus(osds={}, quorum=tuple(quorum), release=18, is_active=True, is_clean=True, is_down=False)
+    assert status._data(cluster) == data
+
+
 def test_nothing_may_tie_a_replicated_server_to_its_host(world):
     server, plain = world.boot(metadata=REPLICATED), world.new_volume(name="plain")
     mapping = {"source_type": "volume", "destination_type": "volume", "boot_index": -1, "uuid": plain}
@@ -96,6 +104,9 @@ def test_nothing_may_tie_a_replicated_server_to_its_host(world):
         "launch it without replication": world.create(metadata=REPLICATED, block_device_mapping_v2=[mapping]).body,
         "cannot have the share": world.attach_share(server, world.new_share(server)).body,
         "need 900 GiB": world.create(metadata=REPLICATED, block_device_mapping_v2=[mapping | large]).body,
+        "need 180 GiB": world.create(
+            metadata=REPLICATED, block_device_mapping_v2=[mapping | large | {"volume_size": 60}], min_count=3
+        ).body,
         "boots from an ISO": world.create(metadata=REPLICATED, imageRef=world.iso).body,
         "--off": world.request("POST", f"/volume/v3/volumes/{root['id']}/action", retype).json(),
         "nova0 replicate": world.request(

@@ -61,10 +61,10 @@ def run(args: argparse.Namespace) -> Result:
         flavor = nouns.FLAVOR.find(cloud, args.flavor)
     if resizes:
         following.run(cloud, args, server, "resize", {"flavorRef": flavor["id"]})
-        if not server["image"] and (args.flavor or "disk" in given):
-            details.warn_of_smaller_root(cloud, server["id"], flavor["id"])
     if args.confirm:
         following.run(cloud, args, server, "confirmResize")
+    if not server["image"] and (args.flavor or "disk" in given):
+        details.warn_of_smaller_root(cloud, server["id"], flavor["id"])
     host_dependencies.warn(cloud, server["id"], is_moving=args.no_wait)
     then = (
         f": keep the change with `nova0 resize --confirm {servers.typed(server['name'])}`, or undo it with `--revert`"

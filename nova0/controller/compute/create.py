@@ -119,7 +119,7 @@ def boot(context: RequestContext, wanted: Wanted, route: CellRoute | None = None
         flavor = msgspec.structs.replace(flavor, root_gb=wanted.min_root_gb)
     origin, devices = _disks(context, wanted, flavor)
     if is_replicated(wanted.metadata):
-        devices = _replicated(origin, devices, route)
+        devices = _replicated(context, origin, devices, route, wanted.at_least)
     for device in devices if route else ():  # The images of new volumes are copied to the cell without another check.
         if device.get("source_type") == "image":
             boot_image.ref(device["uuid"], context)
@@ -251,7 +251,11 @@ def _disks(
 
 
 def _replicated(
-    origin: ImageRef | RootVolume, devices: list[dict[str, Any]], route: CellRoute | None
+    context: RequestContext,
+    origin: ImageRef | RootVolume,
+    devices: list[dict[str, Any]],
+    route: CellRoute | None,
+    count: int,
 ) -> list[dict[str, Any]]:
     """Return the devices with the replicated type for each volume that has no type of its own. Raise ApiError."""
     if route is None:
@@ -261,12 +265,13 @@ def _replicated(
             "A server cannot be replicated while it boots from an ISO: run `nova0 replicate SERVER` later."
         )
     is_new = [one["destination_type"] == "volume" and one["source_type"] in ("image", "blank") for one in devices]
-    if route is None:
-        replication.require_capacity(sum(one.get("volume_size") or 0 for one in compress(devices, is_new)))
-    return [
+    typed = [
         one | {"volume_type": one.get("volume_type") or POOL} if new else one
         for one, new in zip(devices, is_new, strict=True)
     ]
+    if route is None:
+        replication.require_capacity(count * replication.size_gb(compress(typed, is_new), context))
+    return typed
 
 
 def flavor_for(context: RequestContext, flavor_id: str) -> Flavor:

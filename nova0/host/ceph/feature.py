@@ -84,6 +84,10 @@ class Ceph(Feature, CephHostAPI):
         if self._local and any(one.is_outdated() for one in self._local.daemons.values()):
             what = "Ceph's packages were upgraded, but its daemons still run the previous version"
             found.append(Trouble(what=what, remedy="run `nova0 ceph restart`", key="ceph outdated"))
+        if self._local and (error := self._local.daemons["osd"].units.error):
+            what = f"systemd cannot order Ceph's shutdown, so a reboot would pause writes for longer: {error}"
+            remedy = "fix the error of systemd, and then run `nova0 ceph restart`"
+            found.append(Trouble(what=what, remedy=remedy, key="ceph delay"))
         return found
 
     def ceph_changed(self) -> None:

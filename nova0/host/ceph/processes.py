@@ -25,7 +25,7 @@ class CephDaemon:
     """A daemon that outlives the agent. `error` says why it does not run steadily, or is empty."""
 
     def __init__(self, state_dir: Path, member_id: str, kind: str) -> None:
-        self.kind, self.error, self._units = kind, "", Units(member_id)
+        self.kind, self.error, self.units = kind, "", Units(member_id)
         self._daemon, self._log = layout.daemon(state_dir, member_id, kind), state_dir / f"log/ceph-{kind}.log"
         self._handle: Handle | None = None
         self._started_at, self._quick_exits = float("-inf"), 0
@@ -44,6 +44,8 @@ class CephDaemon:
             if self._quick_exits >= MAX_QUICK_EXITS:
                 self.error = f"ceph-{self.kind} keeps exiting: see {self._log}"
         if age_s >= min(2**self._quick_exits, MAX_RETRY_S):
+            if self.kind == "osd":
+                self.units.add_delay()
             try:
                 self._handle = self._adopt() or self._start(command())
             except (VolumeError, OSError) as error:
@@ -79,12 +81,10 @@ class CephDaemon:
     def _start(self, command: list[str]) -> Handle:
         self._started_at = time.monotonic()
         self._log.parent.mkdir(exist_ok=True)
-        if self.kind == "osd":
-            self._units.add_delay()
         with open(self._log, "ab", opener=log_files.opener) as log:
             # Debian 13's OSD finds its plug-ins only from the root directory.
             process = subprocess.Popen(
-                [*self._units.scope(self.kind), *AS_CEPH, *command],
+                [*self.units.scope(self.kind), *AS_CEPH, *command],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,

@@ -21,6 +21,7 @@ class Units:
     def __init__(self, member_id: str) -> None:
         self._prefix, self._has_systemd = f"nova0-ceph-{member_id[:8]}", Path("/run/systemd/system").is_dir()
         self._monitor, self._delay = f"{self._prefix}-mon.scope", f"{self._prefix}-delay.service"
+        self.error = ""  # The last change of the delay failed for this reason.
 
     def scope(self, kind: str) -> list[str]:
         """Return the words that run a daemon in a unit of its own."""
@@ -43,7 +44,9 @@ class Units:
             state = admin.run("systemctl", "show", "--value", "--property=ActiveState", self._delay).strip()
             if (state in ("active", "activating")) != is_wanted:
                 admin.run(*command)
+            self.error = ""
         except VolumeError as error:
+            self.error = error.message
             LOG.warning("cannot change %s, which shortens the pause of writes at a reboot: %s", self._delay, error)
 
 

@@ -1,4 +1,4 @@
-"""The unit that delays the stop of Ceph's monitor. `tests/vm/test_debian13_ceph.py` runs it under systemd."""
+"""How the host runs Ceph's programs. `tests/vm/test_debian13_ceph.py` runs the delay unit under systemd."""
 
 import pytest
 
@@ -27,3 +27,10 @@ def test_only_a_change_that_is_needed_and_fails_is_logged(monkeypatch, caplog, c
     units._has_systemd = True
     change(units)
     assert ("nova0-ceph-01234567-delay.service" in caplog.text and "Access denied" in caplog.text) == is_attempted
+    assert units.error == ("Access denied" if is_attempted else "")
+
+
+def test_a_crash_is_reported_instead_of_the_last_line_of_its_log():
+    log = "*** Caught signal (Aborted) **\n--- end dump of recent events ---"
+    with pytest.raises(VolumeError, match=r"has crashed: Caught signal \(Aborted\)"):
+        admin.run("sh", "-c", 'echo "$0" >&2; exit 1', log)

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from typing import Any
 
 from nova0.controller.conductor.operation import set_instance
+from nova0.controller.context import RequestContext
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.errors import BadRequest, Conflict
 from nova0.controller.servers import preconditions
@@ -32,11 +34,18 @@ def working_pools() -> list[pools.PoolView]:
     return [one for one in pools.everything(lambda _: True) if one.pool.is_replicated and not one.pool.trouble]
 
 
+def size_gb(new_volumes: Iterable[dict[str, Any]], context: RequestContext) -> int:
+    """Return the total size of the block devices that name a replicated type."""
+    kinds = (one for one in types.everything() if types.is_replicated(one) and types.is_usable(one, context))
+    names = {name for one in kinds for name in (one.id, one.name)}
+    return sum(one.get("volume_size") or 0 for one in new_volumes if one["volume_type"] in names)
+
+
 def require_capacity(needed_gb: int) -> None:
     """Raise Conflict if the replicated storage works, and cannot reserve this much more."""
     if (views := working_pools()) and needed_gb > (free_gb := max(0, *(one.room_gb for one in views))):
         raise Conflict(
-            f"The server's disks need {needed_gb} GiB, and the replicated storage has {free_gb} GiB left. An "
+            f"The disks need {needed_gb} GiB, and the replicated storage has {free_gb} GiB left. An "
             "administrator can run `nova0 ceph grow SIZE`."
         )
 
