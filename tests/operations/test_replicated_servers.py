@@ -18,6 +18,7 @@ from tests.operations import world as worlds
 from tests.operations.client import HOST
 from tests.operations.test_backup_copies import backups, console, outcome_of, watched_copy  # noqa: F401
 from tests.operations.test_disk_restore import back_up, repository  # noqa: F401
+from tests.operations.test_firmware import flavor_with
 from tests.operations.test_workflows import OPERATIONS, commits, crash_at_commit, ended, start
 from tests.operations.world import HOSTS
 from tests.waiting import wait_until
@@ -99,6 +100,7 @@ def test_nothing_may_tie_a_replicated_server_to_its_host(world):
     large = {"source_type": "image", "uuid": world.image, "boot_index": 0, "volume_size": 900}
     [root] = world.show(server)["os-extended-volumes:volumes_attached"]
     retype = {"os-retype": {"new_type": "__DEFAULT__", "migration_policy": "on-demand"}}
+    with_tpm = flavor_with(world, "with-tpm", **{"hw:tpm_version": "2.0"})
     refusals = {
         "the unreplicated volume plain": world.attach_volume(server, plain).body,
         "launch it without replication": world.create(metadata=REPLICATED, block_device_mapping_v2=[mapping]).body,
@@ -107,6 +109,7 @@ def test_nothing_may_tie_a_replicated_server_to_its_host(world):
         "need 180 GiB": world.create(
             metadata=REPLICATED, block_device_mapping_v2=[mapping | large | {"volume_size": 60}], min_count=3
         ).body,
+        "a TPM": world.create(metadata=REPLICATED, flavorRef=with_tpm).body,
         "boots from an ISO": world.create(metadata=REPLICATED, imageRef=world.iso).body,
         "--off": world.request("POST", f"/volume/v3/volumes/{root['id']}/action", retype).json(),
         "nova0 replicate": world.request(
