@@ -17,7 +17,7 @@ from nova0.host.backup import captures, sources
 from nova0.mesh.errors import MeshError
 from nova0.objects.backup import Bitmaps, Extent
 from nova0.objects.errors import CaptureInterrupted, NoSpace
-from nova0.processes.backups import restoring, saving
+from nova0.processes.backups import restoring, saving, staging_area
 from nova0.processes.backups.client import Capture
 from nova0.repository.repository import Repository, block_name
 from tests.operations import checker
@@ -58,6 +58,17 @@ def restore(world, repository, server=None):
     run = restoring.DiskRestore(client(world), repository, world.controller_dir, Progress(quiet=True))
     run.one(None, "server", server) if server else run.everything(None)
     return {one["id"]: one["error"] for one in run.results}
+
+
+def test_a_restore_waits_while_a_backup_test_uses_the_staging_directory(world, repository, monkeypatch):
+    server, shown = world.boot(), []
+    back_up(world, repository)
+    world.do(server, "forceDelete")
+    monkeypatch.setattr(Progress, "stage", lambda _, name, detail="": shown.append(detail))
+    with staging_area.reserved(world.controller_dir):
+        waiting = gevent.spawn(restore, world, repository, server)
+        wait_until(lambda: waiting.dead or "waiting for another restore" in str(shown))
+    assert waiting.get() == {server: None}
 
 
 @pytest.mark.postgresql

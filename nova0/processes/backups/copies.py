@@ -40,7 +40,8 @@ class Copy:
     ) -> tuple[CopyStatus, list[str]]:
         """Return the final status, and what the copy does not get. Raise Failure, MeshError or OSError."""
         client.ask("recovery.check_copy", order=self.order)
-        with staging_area.offered(client, repository, state_path, self.disks) as offer:
+        show_wait = None if self.order.is_test else show  # A boot test does not wait for a restore.
+        with staging_area.offered(client, repository, state_path, self.disks, show_wait) as offer:
             workflow, left_out = client.ask("recovery.begin_copy", tuple[str, list[str]], order=self.order)
             _wait(client, workflow, lambda stage: show(offer.poll(stage)), lambda status: not status.needs_files)
         status = _wait(client, workflow, show, lambda status: status.finished)

@@ -204,7 +204,7 @@ class DiskRestore:
     def _restore_share(self, backup: str, saved: ShareBackup, share: Share, *, replace: bool) -> None:
         result, show = self._new_result(share, backup), partial(self._progress.stage, f"share {share.name}")
         try:
-            with staging_area.reserved(self._state_path):
+            with staging_area.reserved(self._state_path, show):
                 result["notes"] = share_restoring.restore(self._client, self._repository, saved, share, show, replace)
             result["has_data"] = True
         except (MeshError, Failure, OSError) as error:
@@ -318,7 +318,8 @@ class DiskRestore:
                 disks += [StagedDisk(id, device, blob, server.disk_format) for device, blob in server.disks.items()]
             else:
                 disks.append(StagedDisk(id, ROOT_DEVICE, manifest.volumes[id].disk, "qcow2"))
-        return staging_area.offered(self._client, self._repository, self._state_path, disks)
+        show = partial(self._progress.stage, title(items[0]))
+        return staging_area.offered(self._client, self._repository, self._state_path, disks, show)
 
     def _wait(self, item: Item, operation: str, offer: Offer, result: dict[str, Any]) -> None:
         while not (status := self._client.ask("recovery.operation", OperationStatus, id=operation)).finished:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import NamedTuple
@@ -20,6 +21,8 @@ from nova0.repository.repository import Damaged, Repository
 from nova0.system import atomic_file
 from nova0.system.failure import Failure
 
+POLL_INTERVAL_S = 0.2
+
 
 class StagedDisk(NamedTuple):
     """A disk of the server or volume that has or gets the ID `id`."""
@@ -31,14 +34,21 @@ class StagedDisk(NamedTuple):
 
 
 @contextmanager
-def reserved(state_path: Path) -> Iterator[None]:
-    """Provide the empty directory, and remove it afterwards. Raise Failure if another process is using it."""
+def reserved(state_path: Path, show: Callable[[str], None] | None = None) -> Iterator[None]:
+    """Provide the empty directory, and remove it afterwards.
+
+    While another process uses it, wait and report that to `show`. Without `show`, raise Failure instead.
+    """
     if state_path.stat().st_uid != os.geteuid():
         raise Failure(f"the controller could not read your files: run this as the owner of {state_path}")
     directory = staging.directory(state_path)
-    with atomic_file.locked(staging.lock_path(state_path)) as held:
-        if not held:
-            raise Failure("another restore is running, or a plan is testing a backup: try again in a few minutes")
+    with ExitStack() as lock:
+        while not lock.enter_context(atomic_file.locked(staging.lock_path(state_path))):
+            lock.close()
+            if show is None:
+                raise Failure("another restore is running")
+            show("waiting for another restore, or for the test of a backup")
+            time.sleep(POLL_INTERVAL_S)
         shutil.rmtree(directory, ignore_errors=True)
         directory.mkdir(mode=0o700)
         try:
@@ -101,9 +111,15 @@ class Offer:
 
 
 @contextmanager
-def offered(client: Client, repository: Repository, state_path: Path, disks: list[StagedDisk]) -> Iterator[Offer]:
+def offered(
+    client: Client,
+    repository: Repository,
+    state_path: Path,
+    disks: list[StagedDisk],
+    show: Callable[[str], None] | None = None,
+) -> Iterator[Offer]:
     """Serve the disks for the duration of the context. Raise Damaged at once if blocks are missing."""
-    with reserved(state_path), ExitStack() as stack:
+    with reserved(state_path, show), ExitStack() as stack:
         if not repository.has_all(one.blob for one in disks):
             raise Damaged(
                 f"blocks of these disks are missing or damaged: run `nova0 backup --verify {repository.path}`"
