@@ -1,5 +1,5 @@
 """The gabbi files of Placement's own project, and its client, at pinned versions.
-docs/reference/conformance.md has the results.
+tests/conformance/README.md has the results.
 
 The files expect Placement at the root and no log-in, so a front adds the path and the token. Their fixtures are made
 through the API. Status, headers and JSON are compared; the wording of errors (`response_strings`) is not.
@@ -33,7 +33,7 @@ resource-classes-1-7 resource-classes-last-modified resource-provider resource-p
 resource-provider-any-traits resource-provider-duplication resource-provider-links resource-provider-resources-query
 shared-resources traits unicode usage with-allocations
 """
-DIFFER = {  # file -> how many of its tests fail; docs/reference/conformance.md says why
+DIFFER = {  # file -> how many of its tests fail; tests/conformance/README.md says why
     "aggregate": 1, "allocation-candidates": 11, "basic-http": 3, "bug-1674694": 1, "microversion": 1,
     "resource-provider": 17,
 }  # fmt: skip

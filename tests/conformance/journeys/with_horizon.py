@@ -43,7 +43,7 @@ FORMS = {  # with what is typed into them; those of EDITS are sent as they are
 }
 EDITS = re.compile(r"^(?!/admin/metadata_defs/).*/(update|update_defaults|manage_hosts|edit)/?(\?step=\w+)?$")
 NOT_FOLLOWED = re.compile(r"^/(auth|static|i18n|settings)/")
-skipped = {  # docs/reference/conformance.md
+skipped = {  # docs/reference/api-differences.md
     "/admin/rbac_policies/ID/update",  # Horizon's package lacks its template
     "/identity/ID/update_quotas/?step=update_quotas",  # it takes the SDK's `location` for the network's quotas
     "/admin/networks/ID/agents/add",  # it links there though the extension is not listed

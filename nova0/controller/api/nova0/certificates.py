@@ -1,4 +1,4 @@
-"""The certificate authority of the caller's project. See docs/how-to/certificates.md."""
+"""The certificate authority of the caller's project. See docs/how-to/secrets.md."""
 
 from __future__ import annotations
 

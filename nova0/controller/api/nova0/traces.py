@@ -1,4 +1,4 @@
-"""The path of a request through the cloud, as data and as a sequence diagram: docs/how-to/trace.md."""
+"""The path of a request through the cloud, as data and as a sequence diagram: docs/how-to/troubleshooting.md."""
 
 from __future__ import annotations
 

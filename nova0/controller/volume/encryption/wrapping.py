@@ -137,7 +137,7 @@ def _kept(path: Path, may_make: bool) -> bytes:
     try:
         return path.read_bytes()
     except OSError as error:
-        raise _locked(f"{path}: {error.strerror}: restore it from a backup (docs/how-to/encrypt-volumes.md)") from None
+        raise _locked(f"{path}: {error.strerror}: restore it from a backup (docs/how-to/volumes.md)") from None
 
 
 def _printed(command: str) -> bytes:
