@@ -4,6 +4,8 @@ strict: true
 theme:
   name: readthedocs
   highlightjs: false  # It would load from a CDN.
+hooks:
+  - scripts/docs.d/changelog.py
 validation:
   omitted_files: warn
   absolute_links: warn
@@ -28,6 +30,7 @@ nav:
       - how-to/trusted-certificate.md
       - how-to/api-server.md
       - how-to/upgrade.md
+      - CHANGELOG.md
       - how-to/remove-host.md
   - Run servers:
       - how-to/servers.md
