@@ -1,4 +1,4 @@
-"""Compares the memory, the start and the cost of a network change with those of release 0.3.0. It needs root.
+"""Compares the memory, the start and the cost of a network change with those of release 0.4.0. It needs root.
 
 Each cloud runs in a network namespace under a foreground `nova0 up`, as in the systemd unit. Memory is the anonymous
 memory of all its processes except the guests. The home lab has three QEMU guests, two networks with a router, two
@@ -33,7 +33,7 @@ from reports import ROOT, measured, save_report
 
 sys.path.insert(0, str(ROOT))
 
-from tests.upgrade.releases import V0_3_0, Release
+from tests.upgrade.releases import V0_4_0, Release
 from tests.vm.hosts import Switch, run
 from tests.vm.test_operations import RealCloud
 from tests.vm.test_upgrade_with_guests import ReleasedLab
@@ -43,7 +43,8 @@ STARTS, CHANGES = 5, 20
 SETTLE_S, CHANGE_S = 70.0, 0.5  # A host reports once a minute, and needs a moment to apply what it has stored.
 PR_SET_CHILD_SUBREAPER, TUNSETIFF, TAP_WITHOUT_HEADER = 36, 0x400454CA, 0x1002
 FIXTURE = "from nova0.testing import EphemeralCloud; EphemeralCloud().start().stop()"
-Samples = Iterator[tuple[str, str, float]]  # A sample has its row, its goal and a value.
+GOAL = 1.03
+Samples = Iterator[tuple[str, float]]  # A sample has its row and a value.
 
 
 def descendants(pid: int) -> Iterator[int]:
@@ -158,17 +159,17 @@ def starts(release: Release | None, work: Path) -> Samples:
     with machine(release, work) as lab:
         before = total_cpu_s()
         subprocess.run([lab.environments["lab1"].python, "-c", FIXTURE], cwd="/", check=True)
-        yield "CPU time of the pytest fixture's start, s", "0.8", total_cpu_s() - before
+        yield "CPU time of the pytest fixture's start, s", total_cpu_s() - before
         before = total_cpu_s()
         with lab.up("--fake"):
             time.sleep(1)  # This includes the work that follows the message.
-            yield "CPU time of `nova0 up --fake`, s", "0.85", total_cpu_s() - before
+            yield "CPU time of `nova0 up --fake`, s", total_cpu_s() - before
 
 
 def simulated(release: Release | None, work: Path) -> Samples:
     with machine(release, work) as lab, lab.up("--fake"):
         lab.boot(50)
-        yield "Memory with 50 simulated servers, MiB", "0.8", memory_mib()
+        yield "Memory with 50 simulated servers, MiB", memory_mib()
 
 
 def home_lab(release: Release | None, work: Path) -> Samples:
@@ -188,7 +189,7 @@ def home_lab(release: Release | None, work: Path) -> Samples:
         aws = dict(re.findall(r"(AWS_\w+)='?([^'\s]+)", lab.do("aws", "env")))
         session = boto3.Session(aws["AWS_ACCESS_KEY_ID"], aws["AWS_SECRET_ACCESS_KEY"], region_name=aws["AWS_REGION"])
         session.client("s3", endpoint_url=aws["AWS_ENDPOINT_URL_S3"]).create_bucket(Bucket="files")
-        yield "Memory of a home lab, MiB", "0.75", memory_mib()
+        yield "Memory of a home lab, MiB", memory_mib()
 
 
 @contextmanager
@@ -234,9 +235,9 @@ def changes(release: Release | None, work: Path) -> Samples:
         open_ports(*range(1000, 1100))
         time.sleep(10 * CHANGE_S)
         written_kib, spent_ms = cost(lambda number: open_ports(2000 + number))
-        yield "Writes of a host with 100 servers and 100 rules for a new rule, KiB", "0.3", written_kib
-        yield "CPU time of that host and its programs for the rule, ms", "0.5", spent_ms
-        yield "Writes of that host for a new server, KiB", "0.3", cost(lambda _: lab.boot(1))[0]
+        yield "Writes of a host with 100 servers and 100 rules for a new rule, KiB", written_kib
+        yield "CPU time of that host and its programs for the rule, ms", spent_ms
+        yield "Writes of that host for a new server, KiB", cost(lambda _: lab.boot(1))[0]
 
 
 def main() -> None:
@@ -246,22 +247,22 @@ def main() -> None:
     only = parser.parse_args().only
     ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1)  # Daemons thus remain descendants of this process.
     threading.Thread(target=reap_orphans, daemon=True).start()
-    samples: dict[tuple[str, str], dict[Release | None, list[float]]] = defaultdict(lambda: defaultdict(list))
+    samples: dict[str, dict[Release | None, list[float]]] = defaultdict(lambda: defaultdict(list))
     with tempfile.TemporaryDirectory(prefix="nova0-bench-") as scratch:
         work = Path(scratch)
         run(
             sys.executable, "-m", "nova0.cli.main", "image", "build", "tiny", "--output", f"{work}/image", timeout_s=600
         )
-        for release in (None, V0_3_0):
+        for release in (None, V0_4_0):
             list(starts(release, work))  # The first start compiles the modules.
         for name in only or parts:
-            for release in (None, V0_3_0) * (STARTS if name == "starts" else 1):
-                for row, goal, value in parts[name](release, work):
-                    samples[row, goal][release].append(value)
-    lines = [f"{measured()}.", "", "| Measurement | nova0 | Release 0.3.0 | Ratio | Goal |", "|---|---|---|---|---|"]
-    for (row, goal), values in samples.items():
-        new, old = median(values[None]), median(values[V0_3_0])
-        lines.append(f"| {row} | {float(f'{new:.3g}'):,g} | {float(f'{old:.3g}'):,g} | {new / old:.2f} | {goal} |")
+            for release in (None, V0_4_0) * (STARTS if name == "starts" else 1):
+                for row, value in parts[name](release, work):
+                    samples[row][release].append(value)
+    lines = [f"{measured()}.", "", "| Measurement | nova0 | Release 0.4.0 | Ratio | Goal |", "|---|---|---|---|---|"]
+    for row, values in samples.items():
+        new, old = median(values[None]), median(values[V0_4_0])
+        lines.append(f"| {row} | {float(f'{new:.3g}'):,g} | {float(f'{old:.3g}'):,g} | {new / old:.2f} | {GOAL} |")
     print(text := "\n".join(lines))
     if not only:
         save_report("footprint", text)
