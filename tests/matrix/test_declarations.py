@@ -22,7 +22,7 @@ NEEDS_CEPH = "It needs the Ceph add-on."
 
 # Each table has the names that the matrix leaves out, by the reason.
 OTHER_KINDS = {
-    NO_SERVER: "cache-images create-class import-image volume.manage_existing volume.upload",
+    NO_SERVER: "cache-images create-class import-image launch-class volume.manage_existing volume.upload",
     "It works on a whole project.": "empty reset purge",
     NEEDS_CEPH: "replicate-server",
     "It needs a second cloud.": "cell_boot cell_move cell_snapshot",

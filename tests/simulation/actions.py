@@ -263,7 +263,10 @@ def cache_images(lab, _):
 @action(weight=0.5)
 def teach(lab, _):
     student = {"user": "kim", "project": "kim", "role": "member", "email": "", "password": "correct horse"}
-    if lab.sql("SELECT 1 FROM project WHERE name = 'kim'"):
+    if lab.sql("SELECT 1 FROM project WHERE name = 'kim'") and lab.rng.random() < 0.5:
+        server = {"name": "homework", "imageRef": lab.image, "flavorRef": "42"}
+        lab.workflow("launch-class", {"class": "class", "server": server})
+    elif lab.sql("SELECT 1 FROM project WHERE name = 'kim'"):
         lab.workflow(lab.rng.choice(("reset", "purge")), {"class": "class"})
     else:
         lab.workflow("create-class", {"name": "class", "students": [student | {"expires": None, "quotas": {}}]})

@@ -38,6 +38,7 @@ WORKFLOW_CALLS = {
         "identity POST /users",
         "identity PUT /projects/{id}/users/{id}/roles/{id}",
     },
+    "compute POST /operations/launch-class": {"compute POST /servers", "image POST /images/{id}/members"},
     "compute POST /operations/purge": _DELETIONS | {"identity DELETE /projects/{id}", "identity DELETE /users/{id}"},
     "compute POST /operations/reset": _DELETIONS,
     _INVENTORY: _DELETIONS,

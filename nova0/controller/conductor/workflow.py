@@ -34,6 +34,7 @@ class Result(msgspec.Struct, kw_only=True):
     outcome: str = "failed"
     location: str = ""
     error: str = ""
+    note: str | msgspec.UnsetType = msgspec.UNSET  # A limitation of a successful outcome.
 
 
 class Progress(State, kw_only=True):

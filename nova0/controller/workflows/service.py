@@ -10,11 +10,12 @@ import msgspec
 from nova0.controller import hooks, ownership
 from nova0.controller.caller import Caller, service_call, transactional
 from nova0.controller.cells.child import projects as cell_projects
-from nova0.controller.compute import applications, server_snapshots
+from nova0.controller.compute import applications, create, server_snapshots
 from nova0.controller.compute.hosts import compute_services
 from nova0.controller.compute.operations.restore_snapshot import RESTORE
 from nova0.controller.conductor import cancellation, kinds
 from nova0.controller.conductor.workflow import SUBJECT_KIND, Workflow
+from nova0.controller.db.base_table import new_id
 from nova0.controller.db.compute_tables import InstanceRow
 from nova0.controller.db.identity_tables import ProjectRow, UserRow
 from nova0.controller.db.operation_tables import UNFINISHED, OperationRow
@@ -27,13 +28,14 @@ from nova0.controller.identity.credentials import Vault
 from nova0.controller.identity.rows import get_row
 from nova0.controller.image import boot_image, catalogue
 from nova0.controller.image.service import distributions
-from nova0.controller.servers import instances, preconditions
+from nova0.controller.servers import instances, preconditions, server_actions
 from nova0.controller.volume.scheduler import pools
 from nova0.controller.volume.type_tables import VolumeServiceRow
 from nova0.controller.workflows.cache_images import CacheImages, CacheState
 from nova0.controller.workflows.copy_server import CopyServer
 from nova0.controller.workflows.create_class import ClassState, CreateClass, find_account
 from nova0.controller.workflows.drain import Drain, DrainState
+from nova0.controller.workflows.launch_class import LaunchClass, LaunchState
 from nova0.controller.workflows.migrate_server import MigrateServer, MigrationState
 from nova0.controller.workflows.purge import Empty, Purge, PurgeState, Reset
 from nova0.controller.workflows.replicate_server import ReplicateServer
@@ -319,6 +321,31 @@ def create_class(caller: Caller, name: str, students: list[Student]) -> Operatio
                 raise BadRequest(f"password: the new user {one.user} needs one. Nothing was created.")
         state = ClassState(label=name, total=len(students), secret=secret)
         return CreateClass.record(caller.context, f"class:{name}", state)
+
+    return caller.store.write(record)
+
+
+@service_call("compute POST /operations/launch-class", needs="admin", resource="class")
+def launch_class(caller: Caller, name: str, wanted: create.Wanted) -> OperationRow:
+    """Start to create a server in each project of a class that has no server of that name."""
+    if any(one["source_type"] == "volume" for one in wanted.devices):
+        raise BadRequest("block_device_mapping_v2: an existing volume cannot be attached to every student's server.")
+    hooks.load(caller.store)
+    secret = Vault(caller.services.state_dir).sealed(msgspec.json.encode(wanted).decode())
+
+    def record() -> OperationRow:
+        subject, target = _target(caller, None, name)
+        _running(None, subject)
+        if not target.project_ids:
+            raise Conflict(f"Class {name} has no projects yet. The members of a group get theirs when they sign in.")
+        flavor = create.flavor_for(caller.context, wanted.flavor_id)
+        if wanted.image_id:
+            create.check_fit(flavor, boot_image.ref(wanted.image_id, caller.context))
+        server_actions.check_metadata(wanted.metadata, {})
+        projects = sorted(((id, ProjectRow.known("id", id).name) for id in target.project_ids), key=lambda one: one[1])
+        ids = [new_id() for _ in projects]
+        state = LaunchState(label=name, total=len(projects), secret=secret, projects=projects, server_ids=ids)
+        return LaunchClass.record(caller.context, subject, state)
 
     return caller.store.write(record)
 

@@ -34,7 +34,7 @@ _CREATE_SERVERS_RESPONSE = ({"reservation_id": object}, {"server": object})
 )
 def create_servers(request: Request) -> Answer:
     """One server, or min_count to max_count equal ones."""
-    wanted = _wanted(request)
+    wanted = wanted_of(request)
     first = service.create(request, wanted)[0]
     if v.truth(request.body["server"].get("return_reservation_id", False)):
         return Answer({"reservation_id": first.reservation_id})
@@ -50,7 +50,8 @@ def create_servers(request: Request) -> Answer:
     return Answer({"server": server}, headers={"Location": links[0]["href"]})
 
 
-def _wanted(request: Request) -> Wanted:
+def wanted_of(request: Request) -> Wanted:
+    """Convert the validated body of a request for servers."""
     body = request.body["server"]
     at_least = int(body.get("min_count", 1))
     at_most = int(body.get("max_count", at_least))

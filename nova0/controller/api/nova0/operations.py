@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
 import msgspec
 
+from nova0.controller.api.compute import server_create
+from nova0.controller.api.compute.schemas import server as server_schemas
 from nova0.controller.api.compute.views.times import seconds_z
 from nova0.controller.api.http import bodies
 from nova0.controller.api.request import Request
@@ -37,6 +40,17 @@ _STUDENT = {
 _STUDENTS = {"type": "array", "minItems": 1, "maxItems": class_list.MAX_ROWS, "items": v.obj(_STUDENT, [*_STUDENT])}
 _CLASS = v.obj({"name": v.NAME, "students": _STUDENTS}, ["name", "students"])
 _CLASS_VALUES = 2 + class_list.MAX_ROWS * (1 + len(_STUDENT) + len(QUOTAS))
+_SERVER_VERSION = (2, 94)
+_SERVER_FIELDS = server_schemas.CREATE["2.94"]["properties"]["server"]["properties"]
+# The other attributes of a server, such as a key pair, a port or an address, cannot be the same for all students.
+_COMMON_FIELDS = (
+    "name imageRef flavorRef description hostname metadata tags user_data config_drive availability_zone "
+    "security_groups block_device_mapping_v2"
+)
+_NETWORKS = {"type": "array", "maxItems": server_schemas.MOST_PARTS, "items": v.obj({"uuid": v.UUID}, ["uuid"])}
+_SERVER = {name: _SERVER_FIELDS[name] for name in _COMMON_FIELDS.split()}
+_SERVER["networks"] = {"oneOf": [_NETWORKS, {"type": "string", "enum": ["none", "auto"]}]}
+_LAUNCH = v.obj({"class": v.NAME, "server": v.obj(_SERVER, ["name", "flavorRef"])}, ["class", "server"])
 OPERATION = {
     "id": str,
     "kind": str,
@@ -131,6 +145,12 @@ def create_class(request: Request) -> dict[str, Any]:
     if unknown := {key for one in body.students for key in one} - _STUDENT.keys():
         raise BadRequest(f"students: {min(unknown)!r:.80} is not an attribute of a student.")
     return {"operation": view(service.create_class(request, body.name, students))}
+
+
+@starts("/operations/launch-class", body=_LAUNCH)
+def launch_class(request: Request) -> dict[str, Any]:
+    wanted = server_create.wanted_of(replace(request, version=_SERVER_VERSION))
+    return {"operation": view(service.launch_class(request, request.body["class"], wanted))}
 
 
 @route("POST", "/projects/<project_id>/default-network", needs="admin", success=204, raw=True)

@@ -25,8 +25,9 @@ def mark_unfinished() -> None:
     for (uuid,) in DATABASE.rows(query):
         mark(uuid)
     for (data,) in DATABASE.rows(f"SELECT data FROM operation WHERE state IN {UNFINISHED}"):  # noqa: S608
-        if uuid := OperationRow.data.python_value(data).get("server_id"):  # A workflow may have created or moved it.
-            mark(uuid)
+        state = OperationRow.data.python_value(data)
+        for uuid in filter(None, (state.get("server_id"), *state.get("server_ids", ()))):
+            mark(uuid)  # A workflow may have created or moved it.
 
 
 def is_marked(uuid: str) -> bool:
