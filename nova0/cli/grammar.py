@@ -17,7 +17,19 @@ _ALIASES = {
     "server delete": "rm",
     **{
         f"server {verb}": verb
-        for verb in (*_SERVER_VERBS.split(), "set", "update", "replicate", "start-order", "import", "export")
+        for verb in (
+            *_SERVER_VERBS.split(),
+            "lock",
+            "unlock",
+            "tag",
+            "untag",
+            "set",
+            "update",
+            "replicate",
+            "start-order",
+            "import",
+            "export",
+        )
     },
     **{f"{noun} list": noun for noun in ("network", "flavor", "backup-plan", "cert")},
     **{f"{noun} list": f"{noun}s" for noun in ("host", "agent", "controller", "guest", "volume backup")},
@@ -52,7 +64,7 @@ _OTHER_TOOLS = {  # Users of other tools try the words on the right.
     "start": ("resume", "unpause"),
     "stop": ("shutdown", "halt", "poweroff"),
 }
-_OPENSTACK_VERBS = ("pause", "suspend", "lock", "unlock")
+_OPENSTACK_VERBS = ("pause", "suspend")
 
 
 def spellings(commands: Collection[Words], *, synonyms: bool = True) -> dict[Words, Words]:

@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple, Protocol
 
 from nova0.cli import near
@@ -14,6 +14,9 @@ from nova0.cli.failure import Failure
 
 class Client(Protocol):
     """Is the part of `Cloud` that a look-up needs."""
+
+    is_admin: bool
+    project_id: str
 
     def pages(self, service: str, path: str, key: str, **query: Any) -> Iterator[dict[str, Any]]: ...
 
@@ -45,13 +48,54 @@ class Noun(NamedTuple):
     other_names: tuple[str, ...] = ()  # Users of other tools try these words.
     collection: tuple[str, str, str] | None = None  # This service, path and key list the names and IDs.
     has_details: bool = False  # `find` reads PATH/detail, because commands need more than the name and the ID.
+    project_filter: str = ""  # This query parameter selects a project. Without it, PROJECT/NAME is not supported.
 
     def find(self, cloud: Client, name: str, **filters: str) -> dict[str, Any]:
-        """Return the resource with this name or ID. Raise Failure unless the collection has exactly one."""
+        """Return the resource with this name, ID or PROJECT/NAME. Raise Failure unless exactly one matches."""
         assert self.collection is not None
         service, path, key = self.collection
-        listed = cloud.pages(service, f"{path}/detail" if self.has_details else path, key, **filters)
-        return chosen(list(listed), name, self.name)
+        path = f"{path}/detail" if self.has_details else path
+        listed = list(cloud.pages(service, path, key, **filters))
+        is_unknown = all(one["name"] != name for one in listed)
+        if is_unknown and self.project_filter and (qualified := split_project(cloud, name)):
+            filters |= {"all_tenants": "true"} if service in ("compute", "block-storage") else {}
+            filters[self.project_filter], name = qualified
+            listed = list(cloud.pages(service, path, key, **filters))
+        return chosen(listed, name, self.name)
+
+
+def project_names(admin: Client) -> dict[str, str]:
+    """Return the name of every project by its ID."""
+    return {one["id"]: one["name"] for one in admin.pages("identity", "/projects", "projects")}
+
+
+def project_column(cloud: Client, owners: Sequence[str | None]) -> list[list[str]]:
+    """Return the title and each row's cell of a column PROJECT, as lists to append to the rows.
+
+    The lists are empty unless an administrator lists the resources of other projects.
+    """
+    if not cloud.is_admin or set(owners) <= {cloud.project_id, None, ""}:
+        return [[] for _ in range(len(owners) + 1)]
+    names = project_names(cloud)
+    return [["PROJECT"], *([names.get(id, id) if id else "-"] for id in owners)]
+
+
+def split_project(cloud: Client, text: str) -> tuple[str, str] | None:
+    """Return the project's ID and the name in an administrator's PROJECT/NAME, or None if no project matches.
+
+    Both parts may contain slashes. Try this only if no resource has the whole text as its name.
+    """
+    if "/" not in text or not cloud.is_admin:
+        return None
+    found = [
+        (id, text.removeprefix(f"{word}/"))
+        for id, name in project_names(cloud).items()
+        for word in (id, name)
+        if text.startswith(f"{word}/")
+    ]
+    if len(found) > 1:
+        raise Failure(f"{text!r} fits {len(found)} projects: use the project's ID ({', '.join(id for id, _ in found)})")
+    return found[0] if found else None
 
 
 def chosen(items: list[dict[str, Any]], name: str, kind: str) -> dict[str, Any]:
@@ -69,16 +113,31 @@ def chosen(items: list[dict[str, Any]], name: str, kind: str) -> dict[str, Any]:
     return same[0]
 
 
-SERVER = Noun("server", "Manage servers", ("instance", "vm", "container"), ("compute", "/servers", "servers"))
-SNAPSHOT = Noun("snapshot", collection=("block-storage", "/snapshots", "snapshots"), has_details=True)
-IMAGE = Noun("image", "Manage images", collection=("image", "/images", "images"))
-VOLUME = Noun(
-    "volume", "Manage volumes", ("storage", "disk"), ("block-storage", "/volumes", "volumes"), has_details=True
+SERVER = Noun(
+    "server",
+    "Manage servers",
+    ("instance", "vm", "container"),
+    ("compute", "/servers", "servers"),
+    project_filter="project_id",
 )
-NETWORK = Noun("network", collection=("network", "/networks", "networks"))
+SNAPSHOT = Noun(
+    "snapshot", collection=("block-storage", "/snapshots", "snapshots"), has_details=True, project_filter="project_id"
+)
+IMAGE = Noun("image", "Manage images", collection=("image", "/images", "images"), project_filter="owner")
+VOLUME = Noun(
+    "volume",
+    "Manage volumes",
+    ("storage", "disk"),
+    ("block-storage", "/volumes", "volumes"),
+    has_details=True,
+    project_filter="project_id",
+)
+NETWORK = Noun("network", collection=("network", "/networks", "networks"), project_filter="project_id")
 FLAVOR = Noun("flavor", collection=("compute", "/flavors", "flavors"))
 PROFILE = Noun("profile", "Store options for new servers", collection=("nova0", "/profiles", "profiles"))
-BACKUP = Noun("backup", collection=("block-storage", "/backups", "backups"), has_details=True)
+BACKUP = Noun(
+    "backup", collection=("block-storage", "/backups", "backups"), has_details=True, project_filter="project_id"
+)
 PROJECT = Noun("project", collection=("identity", "/projects", "projects"))  # It has no verbs, so NOUNS omits it.
 
 # The help shows them in this order.

@@ -40,7 +40,7 @@ GROUPS = {  # `nova0 help` shows the commands in this order.
     "Resources": " ".join(grammar.NOUNS),
     "Consoles": "console vnc screenshot",
     "Server management": "rename copy set update resize replicate rebuild rescue unrescue cdrom shelve unshelve "
-    "expire start-order import export",
+    "lock unlock tag untag expire start-order import export",
     "Migration and evacuation": "migrate rebalance drain undrain fence evacuate-host",
     "Cluster management": "hosts token join client login logout agents doctor down leave destroy enable evict guests "
     "store restore status upgrade-check",
@@ -95,7 +95,7 @@ KEPT_ABBREVIATIONS = {
     "nova0 profile create": {"--env": "--en", "--network": "--n"},
     "nova0 resize": {"--debug": "--d"},
     "nova0 restore": {"--debug": "--d", "--keep-store": "--k", "--revive-access": "--r", "--server": "--s"},
-    "nova0 set": {"--help": "--h", "--no-wait": "--n", "--unset-env": "--u"},
+    "nova0 set": {"--debug": "--d", "--help": "--h", "--no-wait": "--n", "--unset-env": "--u"},
     "nova0 sso add": {"--audience": "--a", "--debug": "--d"},
     "nova0 store accept": {"--config-file": "--c", "--debug": "--d"},
     "nova0 top": {"--sort": "--s"},

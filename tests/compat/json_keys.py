@@ -200,6 +200,11 @@ def _servers(cli: Scenario) -> None:
         shelve web
         unshelve web
         expire web 12h
+        lock web --reason important
+        unlock web
+        tag web red
+        untag web red
+        set web --description shop
         migrate db lab2
         drain lab2
         net trace web db --port 22
@@ -490,6 +495,7 @@ def _administration(cli: Scenario) -> None:
         ui
         class add os101.csv --dry-run
         class add os101.csv --expires 30d
+        class launch os101 tiny homework
         class list
         class list os101
         class expire os101 60d

@@ -4,6 +4,7 @@ import fcntl
 import json
 import random
 import re
+import shlex
 import shutil
 import sqlite3
 import subprocess
@@ -438,3 +439,14 @@ def test_a_new_leader_runs_the_plan_on_postgresql(tmp_path):
     finally:
         for one in lab.machines:
             one.kill()
+
+
+def test_rm_prints_the_command_that_brings_the_server_back(lab, tmp_path):
+    id = boot(lab.cloud("nova0"), "web")
+    plan = add(lab, tmp_path / "my backups")
+    add(lab, tmp_path / "other")  # With two plans, a restore has no default destination.
+    lab.run("backup-plan", "run", plan["id"])
+    sudo, nova0, *words = shlex.split(lab.run("rm", "web").stderr.splitlines()[-1])
+    assert (sudo, nova0) == ("sudo", "nova0")
+    lab.run(*words)
+    assert json.loads(lab.run("show", "web", "--json").stdout)["id"] == id

@@ -54,8 +54,9 @@ ACTIONS_OF_COMMANDS = {
 OTHER_COMMANDS = {
     NO_SERVER: "import backup-test backup-files backup-fetch guests-release",
     SAME_AS_EXEC: "shell ssh tunnel console vnc screenshot",
+    "The row `lock` requests the same actions.": "lock unlock",
     ONLY_RECORDS: "balancer-add balancer-create balancer-remove firewall-add firewall-list net-trace schedule-explain "
-    "snapshot-list snapshot-show trace volume-backups volume-show volume-snapshot-list",
+    "snapshot-list snapshot-show tag untag trace volume-backups volume-show volume-snapshot-list",
     "It refuses an attached volume.": "volume-rm volume-unmanage",
     NEEDS_CEPH: "replicate",
     NEEDS_CD: "cdrom",

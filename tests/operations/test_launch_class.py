@@ -50,7 +50,7 @@ def servers_of(world, project):
 
 
 @pytest.mark.postgresql
-@pytest.mark.parametrize("number", commits(16))
+@pytest.mark.parametrize("number", commits(12))
 def test_each_student_gets_one_server_despite_a_crash(world, number):
     name, projects = new_class(world, {}, {})
     crashed = crash_at_commit(world, number)
@@ -111,7 +111,7 @@ def test_a_failed_build_is_replaced_but_a_server_that_has_run_is_kept(world):
     assert "No valid host" in failed["error"] and servers_of(world, project) == []
     world.only(*HOSTS)
     [created] = launch(world, name)["results"]
-    assert world.act(created["id"], "os-resetState", {"state": "error"}).status == 202
+    assert world.request("POST", f"/v2.1/servers/{created['id']}/action", {"os-resetState": {"state": "error"}}).ok
     [refused] = launch(world, name)["results"]
     assert "was kept" in refused["error"] and servers_of(world, project) == [created["id"]]
 

@@ -17,7 +17,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
         type=_quota,
         action="append",
         metavar="NAME=LIMIT",
-        help="quota of each member's project, such as instances=2 or ram=4G; repeatable",
+        help="quota of each project, such as instances=2 or ram=4G; repeatable",
     )
     parser.add_argument(
         "--lifetime",

@@ -29,9 +29,11 @@ def listed(cloud: Cloud, **query: str) -> list[Overview]:
 
 
 def find(cloud: Cloud, name: str) -> Overview:
-    """Return the project's load balancer with this name or ID. An administrator can give the ID of any other."""
+    """Return the project's load balancer with this name or ID. An administrator can give any ID or PROJECT/NAME."""
     found = listed(cloud, all_projects="true") if cloud.is_admin else listed(cloud)
     candidates = [one for one in found if one["project_id"] == cloud.project_id or one["id"] == name]
+    if all(one["name"] != name for one in candidates) and (qualified := nouns.split_project(cloud, name)):
+        candidates, name = [one for one in found if one["project_id"] == qualified[0]], qualified[1]
     return nouns.chosen(candidates, name, "load balancer")
 
 

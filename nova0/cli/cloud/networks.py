@@ -17,7 +17,13 @@ def listed(cloud: Cloud) -> list[dict[str, Any]]:
         cidrs = [one["cidr"] for one in subnets if one["network_id"] == network["id"]]
         if lan and lan["network_id"] == network["id"]:
             kind, cidrs = "lan", lan["cidrs"]
-        return {"id": network["id"], "name": network["name"], "type": kind, "cidrs": cidrs}
+        return {
+            "id": network["id"],
+            "name": network["name"],
+            "type": kind,
+            "cidrs": cidrs,
+            "project_id": network["project_id"],
+        }
 
     return sorted(map(summary, cloud.pages("network", "/networks", "networks")), key=lambda one: str(one["name"]))
 

@@ -14,6 +14,7 @@ Example:
 import argparse
 from typing import Any
 
+from nova0.cli import nouns
 from nova0.cli.output import Result, show_table
 
 JSON = True
@@ -45,9 +46,9 @@ def run(args: argparse.Namespace) -> Result:
         else:
             print("no backup plans: create one with `nova0 backup-plan add SERVER`, or with `--all --to DESTINATION`")
         with suppress(Failure):  # The controller may be of an earlier release.
-            if bare := [
-                one["name"] for one in cloud.get("nova0", "/unprotected-servers", all_projects=args.all)["servers"]
-            ]:
+            found = cloud.get("nova0", "/unprotected-servers", all_projects=args.all)["servers"]
+            prefixes = {id: f"{name}/" for id, name in nouns.project_names(cloud).items()} if args.all else {}
+            if bare := [prefixes.get(one["project_id"], "") + one["name"] for one in found]:
                 more = f" and {len(bare) - MAX_NAMES} more" * (len(bare) > MAX_NAMES)
                 print(terminal.cell(f"no plan protects {', '.join(bare[:MAX_NAMES])}{more}"), file=sys.stderr)
 
@@ -76,7 +77,7 @@ def _project_rows(cloud: Any, plans: list[dict[str, Any]], with_project: bool) -
         for one in cloud.pages("block-storage", "/volumes", "volumes", **scope)
     }
     if with_project:
-        names |= {one["id"]: one["name"] for one in cloud.get("identity", "/projects")["projects"]}
+        names |= nouns.project_names(cloud)
 
     def named(one: dict[str, Any]) -> str:
         id = one.get("server_id") or one["volume_id"]

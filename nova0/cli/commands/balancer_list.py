@@ -8,6 +8,7 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
 from nova0.cli.output import Result, age, show_table
 
 JSON = True
@@ -29,9 +30,7 @@ def run(args: argparse.Namespace) -> Result:
     found = balancers.listed(cloud, all_projects="true") if args.all else balancers.listed(cloud)
 
     def print_text() -> None:
-        projects = (
-            {one["id"]: one["name"] for one in cloud.get("identity", "/projects")["projects"]} if args.all else {}
-        )
+        projects = nouns.project_names(cloud) if args.all else {}
         rows = [
             [
                 balancers.name_of(one),

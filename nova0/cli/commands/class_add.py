@@ -2,7 +2,7 @@
 
 The first line of the file names the columns. Only `user` is required. Optional columns are project (default: one per
 user), role, email, password (default: generated), expires, and the project quotas instances, cores, ram (MiB),
-networks, volumes, gigabytes, images and image_mb.
+networks, volumes, gigabytes, images and image_mb. --quota applies to the projects for which the file has no value.
 
 Each project gets a network and security group rules that allow SSH and ping. Running the command again adds new users
 and updates existing ones, except for their passwords. It never removes users. See
@@ -64,15 +64,15 @@ def run(args: argparse.Namespace) -> Result:
         return group_class.save(args, args.name or "-".join(args.group.replace("/", " ").split()))
     if args.file is None:
         raise Failure("give a FILE or --group", code=2)
-    if args.provider or args.role or args.quota or args.lifetime:
-        raise Failure(
-            "--provider, --role, --quota and --lifetime apply only to --group: a file has columns for them", code=2
-        )
+    if args.provider or args.role or args.lifetime:
+        raise Failure("--provider, --role and --lifetime apply only to --group: a file has columns for them", code=2)
     listed, name = class_list.read(args.file, args.encoding, args.user_column), args.name or args.file.stem
     if not class_list.is_name(name):
         raise Failure(f"{name!r} is not a valid class name: use --name with {class_list.NAME_RULE}", code=2)
     students, folder = listed.students, args.out or Path(name)
+    own_quotas = {(one.project, key) for one in students for key in one.quotas}
     for one in students:
+        one.quotas |= {key: limit for key, limit in args.quota or () if (one.project, key) not in own_quotas}
         one.expires = args.expires if one.expires is None else one.expires
     for note in listed.notes:
         print(terminal.cell(f"nova0: {args.file}: {note}"), file=sys.stderr)

@@ -11,6 +11,7 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
 from nova0.cli.output import Result, age, show_table
 
 JSON = True
@@ -37,8 +38,9 @@ def run(args: argparse.Namespace) -> Result:
         for image in filter(oci.is_oci, found):  # Each pull of a tag has the same name.
             digest = f", digest {oci.short_digest(image)}" if oci.short_digest(image) else f", ID {image['id']}"
             origins.setdefault(image["id"], image["created_at"][:16].replace("T", " ") + digest)
+        title, *projects = nouns.project_column(cloud, [image["owner"] for image in found])
         show_table(
-            ["NAME", "STATUS", "SIZE", "DISK", "USER", "VISIBILITY", "AGE", "KIND", "ORIGIN"],
+            ["NAME", "STATUS", "SIZE", "DISK", "USER", "VISIBILITY", "AGE", "KIND", "ORIGIN", *title],
             [
                 [
                     image["name"] or image["id"],
@@ -50,8 +52,9 @@ def run(args: argparse.Namespace) -> Result:
                     age(host_view.age_s(image["created_at"])),
                     image_kinds.kind_of(image),
                     origins.get(image["id"], "-"),
+                    *project,
                 ]
-                for image in found
+                for image, project in zip(found, projects, strict=True)
             ],
             empty="no images: `nova0 image add debian` fetches one",
         )

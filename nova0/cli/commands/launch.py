@@ -78,7 +78,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
         metavar="VOLUME[:PATH]",
         help="attach a volume, in a container on PATH; PATH:nocopy keeps the image's files out of it; repeatable",
     )
-    parser.add_argument("--hostname", metavar="NAME", help="host name of the guest (default: derived from NAME)")
+    configure_labels(parser)
     application_options.configure(parser, "user of the program; for other images, this abbreviates --user-data")
     parser.add_argument("--spare", action="store_true", help="add a paused clone to the warm pool")
     waiting = parser.add_mutually_exclusive_group()
@@ -93,6 +93,12 @@ def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--timeout", type=number.real(0), default=300, metavar="S", help="timeout in seconds (default: 300)"
     )
+
+
+def configure_labels(parser: argparse.ArgumentParser) -> None:
+    """Add the options that identify one server, which a profile does not store."""
+    parser.add_argument("--hostname", metavar="NAME", help="host name of the guest (default: derived from NAME)")
+    parser.add_argument("--description", metavar="TEXT", help="description that `nova0 show` prints")
 
 
 def configure_env_file(parser: argparse.ArgumentParser) -> None:

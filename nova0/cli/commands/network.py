@@ -9,6 +9,7 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
 from nova0.cli.output import Result, Rows
 
 JSON = True
@@ -22,7 +23,11 @@ def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import networks
     from nova0.cli.cloud.cloud import Cloud
 
-    found = networks.listed(Cloud.of(args))
-    rows = [[one["name"] or one["id"], one["type"], ", ".join(one["cidrs"]) or "-"] for one in found]
+    found = networks.listed(cloud := Cloud.of(args))
+    title, *projects = nouns.project_column(cloud, [one["project_id"] for one in found])
+    rows = [
+        [one["name"] or one["id"], one["type"], ", ".join(one["cidrs"]) or "-", *project]
+        for one, project in zip(found, projects, strict=True)
+    ]
     empty = "no networks: create one with `nova0 network add NAME`"
-    return Result(found, Rows(["NAME", "TYPE", "SUBNETS"], rows, empty=empty))
+    return Result(found, Rows(["NAME", "TYPE", "SUBNETS", *title], rows, empty=empty))

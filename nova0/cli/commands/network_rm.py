@@ -23,7 +23,7 @@ def run(args: argparse.Namespace) -> Result:
     from nova0.cli.failure import Failure
 
     cloud = Cloud.of(args)
-    network = nouns.chosen(networks.listed(cloud), args.name, "network")
+    network = nouns.chosen(networks.listed(cloud), nouns.NETWORK.find(cloud, args.name)["id"], "network")
     if network["type"] == "lan":
         raise Failure(f"{args.name} is the LAN: an administrator can remove it with `nova0 network lan --rm`")
     ports = list(cloud.pages("network", "/ports", "ports", network_id=network["id"]))

@@ -21,7 +21,7 @@ def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
 
     cloud = Cloud.of(args)
-    network = nouns.chosen(networks.listed(cloud), args.name, "network")
+    network = nouns.chosen(networks.listed(cloud), nouns.NETWORK.find(cloud, args.name)["id"], "network")
     devices = {port["device_id"] for port in cloud.pages("network", "/ports", "ports", network_id=network["id"])}
     network["servers"] = [one["name"] for one in cloud.pages("compute", "/servers", "servers") if one["id"] in devices]
     fields = [(key, network[key]) for key in ("name", "id", "type")]

@@ -4,6 +4,8 @@ If a host is unreachable, HOST STATE shows it and its servers keep their last kn
 (`nova0 evict`) show UNKNOWN. HOST and HOST STATE are shown to administrators (OS_CLOUD=nova0-admin) and on the
 controller's machine.
 
+With --all, PROJECT shows each server's project. An administrator can name such a server as PROJECT/NAME.
+
 In a cloud with cells, CELL shows the cell of each server. The servers of an unreachable cell show UNKNOWN.
 
 REPLICATED appears if a server has its disks in the replicated storage, and is evacuated when its host fails.
@@ -54,7 +56,7 @@ def run(args: argparse.Namespace) -> Result:
 
 
 def _servers(args: argparse.Namespace) -> Result:
-    from nova0.cli import terminal
+    from nova0.cli import nouns, terminal
     from nova0.cli.cloud import cells
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.machine import settings
@@ -71,6 +73,9 @@ def _servers(args: argparse.Namespace) -> Result:
     zones = {server["id"]: server.get("OS-EXT-AZ:availability_zone") for server in found}
     sites = cells.sites(cloud) if any(zones[id] and not one.host for id, one in hosts.items()) else {}
     exited = exits.listed(host_view.with_host_names(cloud) if args.all else cloud) if found else {}
+    projects = {cloud.project_id: cloud.project_name}
+    if any(server["tenant_id"] not in projects for server in found):
+        projects = nouns.project_names(host_view.with_host_names(cloud))
     updates = {}
     if args.updates:
         from nova0.cli.servers import applications
@@ -80,6 +85,8 @@ def _servers(args: argparse.Namespace) -> Result:
         {
             "name": server["name"],
             "id": server["id"],
+            "project": projects.get(server["tenant_id"], server["tenant_id"]),
+            "project_id": server["tenant_id"],
             "status": server["status"],
             "task": server.get("OS-EXT-STS:task_state"),
             "host": hosts[server["id"]].host,
@@ -119,11 +126,24 @@ def _servers(args: argparse.Namespace) -> Result:
         for line in platforms.emulation_notes(cloud, state_path) if found else ():
             terminal.complain(terminal.cell(line))
 
-    return Result(rows, lambda: _print_servers(rows, has_cells=bool(sites), has_updates=args.updates), print_notes)
+    return Result(
+        rows,
+        lambda: _print_servers(rows, has_cells=bool(sites), has_updates=args.updates, has_projects=args.all),
+        print_notes,
+    )
 
 
-def _print_servers(rows: list[dict[str, Any]], *, has_cells: bool, has_updates: bool) -> None:
-    titles = ["NAME", "STATUS", *(["CELL"] if has_cells else []), "HOST", "HOST STATE", "ADDRESS", "AGE"]
+def _print_servers(rows: list[dict[str, Any]], *, has_cells: bool, has_updates: bool, has_projects: bool) -> None:
+    titles = [
+        "NAME",
+        *["PROJECT"] * has_projects,
+        "STATUS",
+        *(["CELL"] if has_cells else []),
+        "HOST",
+        "HOST STATE",
+        "ADDRESS",
+        "AGE",
+    ]
     has_exits = any(row["restarts"] or row["last_exit_status"] for row in rows)
     has_health = any(row["health"] for row in rows)
     has_replicated = any(row["replicated"] for row in rows)
@@ -133,6 +153,7 @@ def _print_servers(rows: list[dict[str, Any]], *, has_cells: bool, has_updates: 
         [
             [
                 row["name"],
+                *[row["project"]] * has_projects,
                 row["status"] + (f" ({row['task']})" if row["task"] else ""),
                 *([f"{row['cell']} ({row['cell_state']})" if row["cell"] else "-"] if has_cells else []),
                 row["host"] or "-",
@@ -150,12 +171,13 @@ def _print_servers(rows: list[dict[str, Any]], *, has_cells: bool, has_updates: 
         least=["AGE", "HOST STATE", "HOST", "ADDRESS"],
     )
     for row in rows:
+        name = f"{row['project']}/{row['name']}" if has_projects else row["name"]
         if row["reason"]:
-            say(f"{row['name']}: {row['reason']}")
+            say(f"{name}: {row['reason']}")
         if row["update_error"]:
-            say(f"{row['name']}: {row['update_error']}")
+            say(f"{name}: {row['update_error']}")
         if row["expires_at"]:
-            say(f"{row['name']}: expires at {row['expires_at']}; `nova0 expire SERVER WHEN` changes that")
+            say(f"{name}: expires at {row['expires_at']}; `nova0 expire SERVER WHEN` changes that")
     for name in sorted({row["cell"] for row in rows if row["cell_state"] == "down"}):
         say(f"cell {name} is unreachable, so the state of its servers is unknown: see `nova0 cell list`")
     for host, lines in {row["host"]: row["host_troubles"] for row in rows}.items():

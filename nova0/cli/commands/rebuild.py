@@ -20,14 +20,16 @@ JSON = True
 def configure(parser: argparse.ArgumentParser) -> None:
     server_names.configure_one(parser)
     parser.add_argument("image", nargs="?", metavar="IMAGE", help="image to use (default: the server's image)")
+    parser.add_argument("--with-key", action="store_true", help="replace the server's SSH key with this machine's")
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
 def run(args: argparse.Namespace) -> Result:
     from nova0.cli import asking, terminal
     from nova0.cli.cloud.cloud import Cloud
+    from nova0.cli.failure import Failure
     from nova0.cli.operations import following
-    from nova0.cli.servers import application_settings, applications, servers
+    from nova0.cli.servers import application_settings, applications, login_key, servers
     from nova0.deprecation import warn_user
 
     cloud = Cloud.of(args)
@@ -45,6 +47,13 @@ def run(args: argparse.Namespace) -> Result:
         warn_user(terminal.cell(f"a rebuild erases the data in {paths}, where {server['name']} has no volume or share"))
     if (args.image or "").startswith("docker://") and image["id"] == (server["image"] or {}).get("id"):
         warn_user(terminal.cell(f"{server['name']} already has this image: `nova0 update SERVER` pulls a newer one"))
+    body = {"imageRef": image["id"]}
+    if args.with_key:
+        if application:
+            raise Failure("--with-key does not apply to an OCI container, which needs no key", code=2)
+        if not (key := login_key.default(cloud)):
+            raise Failure(f"{server['name']} was not rebuilt, because there is no SSH key for it")
+        body["key_name"] = key
     asking.confirm(f"All data on the disk of {server['name']} will be lost. Rebuild it?", args.yes)
-    following.run(cloud, args, server, "rebuild", {"imageRef": image["id"]})
+    following.run(cloud, args, server, "rebuild", body)
     return following.result(cloud, args, server, "is rebuilt")

@@ -1,14 +1,16 @@
-"""Change the variables, the command or other settings of an OCI container.
+"""Change a server's description, or the variables and other settings of an OCI container.
 
-The disk is kept. A running container is stopped and started again, unless nothing changes. Variables that are not
-named keep their values. An empty value returns --entrypoint, --user, --workdir, --stop-timeout or --health-cmd to its
-default, and --healthcheck returns the whole health check to that of the image. `nova0 show` prints the settings.
+A new description does not restart the server. For other settings, the disk is kept, and a running container is
+stopped and started again, unless nothing changes. Variables that are not named keep their values. An empty value
+returns --entrypoint, --user, --workdir, --stop-timeout or --health-cmd to its default, and --healthcheck returns the
+whole health check to that of the image. `nova0 show` prints the settings.
 
 Example:
     $ nova0 set web --env TZ=Europe/Berlin --unset-env DEBUG --restart always
     web has the new settings, and was restarted
     $ nova0 set web --env-file app.env --command ""
     $ nova0 set db --stop-timeout 120 --healthcheck
+    $ nova0 set db --description "Orders of the shop"
 """
 
 import argparse
@@ -26,6 +28,7 @@ JSON = True
 
 def configure(parser: argparse.ArgumentParser) -> None:
     server_names.configure_one(parser)
+    parser.add_argument("--description", metavar="TEXT", help='new description of any server, or "" for none')
     parser.add_argument("--env", action="append", metavar="NAME=VALUE", help="set a variable; repeatable")
     launch.configure_env_file(parser)
     parser.add_argument("--unset-env", action="append", metavar="NAME", help="remove a variable; repeatable")
@@ -47,6 +50,11 @@ def run(args: argparse.Namespace) -> Result:
     if not (
         args.env or args.env_file or args.unset_env or args.restart or args.container_command is not None or has_options
     ):
+        if args.description is not None:
+            cloud, args.no_wait = Cloud.of(args), False
+            changed = _describe(cloud, server := servers.find(cloud, args.server), args.description)
+            outcome = "has the new description" if changed else "already has this description"
+            return following.result(cloud, args, server, outcome, changed=changed)
         raise Failure(
             "specify at least one of --env, --env-file, --unset-env, --command, --restart and the other settings",
             code=2,
@@ -78,18 +86,26 @@ def run(args: argparse.Namespace) -> Result:
     merged = {"env": env | dict.fromkeys(args.unset_env or ())}
     if tmpfs := dict.fromkeys(removed) | changes.pop("tmpfs", {}):
         merged["tmpfs"] = tmpfs
+    is_described = args.description is not None and _describe(cloud, server, args.description)
     old["health_check"] = old.get("health_check_settings")
     if (
         all(old[key].get(name) == value for key in merged for name, value in merged[key].items())
         and old | changes == old
     ):
         args.no_wait = False
-        return following.result(cloud, args, server, "already has these settings", changed=False)
+        outcome = "has the new description" if is_described else "already has these settings"
+        return following.result(cloud, args, server, outcome, changed=is_described)
     following.follow(cloud, args, server, ("PATCH", "nova0", path), {"application": changes | merged})
     if server["status"] == "ACTIVE" and not (args.no_wait or args.json):
         exits.warn_of_early_exit(cloud, server)
     then = "was restarted" if server["status"] == "ACTIVE" else "is stopped"
     return following.result(cloud, args, server, f"has the new settings, and {then}", changed=True)
+
+
+def _describe(cloud: "Cloud", server: dict[str, Any], description: str) -> bool:
+    """Set the server's description, and return whether it has changed."""
+    cloud.ask("PUT", "compute", f"/servers/{server['id']}", json={"server": {"description": description or None}})
+    return description != (server["description"] or "")
 
 
 def _check_from_registry(cloud: "Cloud", server: dict[str, Any], application: dict[str, Any]) -> dict[str, Any]:

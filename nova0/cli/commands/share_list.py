@@ -8,6 +8,7 @@ Example:
 
 import argparse
 
+from nova0.cli import nouns
 from nova0.cli.output import Result, Rows
 
 JSON = True
@@ -20,14 +21,17 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud import workflows
 
-    shares = workflows.connect(args).get("nova0", "/shares")["shares"]
+    cloud = workflows.connect(args)
+    shares = cloud.get("nova0", "/shares")["shares"]
+    title, *projects = nouns.project_column(cloud, [one["project_id"] for one in shares])
     rows = [
         [
             *(one[key] or "-" for key in ("name", "kind", "host", "source")),
             "read-only" if one["read_only"] else "read-write",
             ", ".join(attachment["server"] for attachment in one["attachments"]) or "-",
+            *project,
         ]
-        for one in shares
+        for one, project in zip(shares, projects, strict=True)
     ]
     empty = "no shares: an administrator creates one with `nova0 share create NAME SOURCE`"
-    return Result(shares, Rows(["NAME", "KIND", "HOST", "SOURCE", "ACCESS", "SERVERS"], rows, empty=empty))
+    return Result(shares, Rows(["NAME", "KIND", "HOST", "SOURCE", "ACCESS", "SERVERS", *title], rows, empty=empty))

@@ -49,6 +49,9 @@ def _lines(server: dict[str, Any]) -> Iterator[tuple[str, str | None]]:
     )
 
     yield from ((key, server[key]) for key in ("name", "id", "status", "task", "reason", "failure", "health"))
+    yield "description", None if server["description"] == server["name"] else server["description"]
+    yield "tags", ", ".join(server["tags"])
+    yield "locked", (server["locked_reason"] or "yes") if server["locked"] else None
     yield "restarts", str(server["restarts"] or "")
     yield "last exit", None if server["last_exit_status"] is None else f"status {server['last_exit_status']}"
     yield from ((key, server[key]) for key in ("cell", "host", "image"))

@@ -99,16 +99,18 @@ def _servers(args: argparse.Namespace, most: int | None, sort: str) -> None:
     if args.all and not cloud.is_admin:
         raise Failure("--all requires the admin role: set OS_CLOUD=nova0-admin on the controller")
 
+    columns = [*usage.COLUMNS, *["PROJECT"] * args.all]
+
     def rows(table: dict[str, Any]) -> list[list[str]]:
-        return [usage.cells(one) for one in table["servers"]]
+        return [[*usage.cells(one), *([one["project"]] if args.all else [])] for one in table["servers"]]
 
     def print_table(table: dict[str, Any]) -> None:
         empty = "no running server has a sample yet: see `nova0 ps`, or try again in a minute"
-        show_table(usage.COLUMNS, rows(table), empty=empty, least=usage.LEAST)
+        show_table(columns, rows(table), empty=empty, least=usage.LEAST)
 
     def draw(table: dict[str, Any]) -> list[str]:
         title = f"{counted(len(table['servers']), 'running server')}  sorted by {sort}"
-        return _fitted(title, usage.COLUMNS, rows(table), usage.LEAST)
+        return _fitted(title, columns, rows(table), usage.LEAST)
 
     _show(usage.tables(cloud, args.all, args.interval or SERVERS_INTERVAL_S, most, sort), args, print_table, draw)
 

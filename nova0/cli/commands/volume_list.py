@@ -41,9 +41,7 @@ def run(args: argparse.Namespace, volume: str | None = None) -> Result:
     def print_text() -> None:
         service, others = (SERVICE, "volumes") if args.snapshots else ("compute", "servers")
         names = {one["id"]: name_of(one) for one in viewer.pages(service, f"/{others}", others, **scope)}
-        projects = (
-            {one["id"]: one["name"] for one in viewer.get("identity", "/projects")["projects"]} if args.all else {}
-        )
+        projects = nouns.project_names(viewer) if args.all else {}
         has_hosts = viewer.is_admin and not args.snapshots
         rows = []
         for one in found:

@@ -109,12 +109,16 @@ def restart(cloud: Cloud, names: Sequence[str], hard: bool = False, wait: bool =
     return _each(cloud, names, begin, _until(cloud, "ACTIVE", "runs again") if wait else _is("restarts"))
 
 
-def delete(cloud: Cloud, names: Sequence[str], wait: bool = True) -> Iterator[Outcome]:
-    """Remove them with their disks."""
+def delete(
+    cloud: Cloud, names: Sequence[str], wait: bool = True, before: Callable[[Server], None] = lambda server: None
+) -> Iterator[Outcome]:
+    """Delete the servers with their disks. `before` receives each server while it still exists."""
 
     def begin(server: Server) -> str:
+        before(server)
         try:
-            cloud.delete("compute", f"/servers/{server['id']}")
+            with servers.with_way_out(cloud, server):
+                cloud.delete("compute", f"/servers/{server['id']}")
         except NotFound:  # somebody else was quicker
             return "is gone"
         return ""

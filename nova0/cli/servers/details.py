@@ -30,7 +30,7 @@ NAME_WAIT_S, POLL_INTERVAL_S = 8.0, 0.2
 
 def with_flavor(cloud: Cloud, server_id: str) -> dict[str, Any]:
     """Return the server with its own copy of the flavor, which remains after the flavor is deleted."""
-    headers = {"OpenStack-API-Version": "compute 2.47"}
+    headers = {"OpenStack-API-Version": "compute 2.73"}
     return dict(cloud.ask("GET", "compute", f"/servers/{server_id}", headers=headers).json()["server"])
 
 
@@ -54,6 +54,7 @@ def collect(cloud: Cloud, server_id: str, *, with_secrets: bool = False) -> dict
     volume_ids = [one["id"] for one in server["os-extended-volumes:volumes_attached"]]
     return {
         **{key: server[key] for key in ("id", "name", "status", "created")},
+        **{key: server[key] for key in ("description", "tags", "locked", "locked_reason")},
         "task": server.get("OS-EXT-STS:task_state"),
         "reason": servers.reason(viewer, server) or None,
         **exits.fields(exits.of_server(viewer, server_id)),

@@ -9,10 +9,10 @@ import os
 import random
 import secrets
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import quote
 
 from nova0.cli import near, nouns
@@ -63,6 +63,13 @@ _SECOND = ("badger", "bear", "beaver", "bee", "crane", "crow", "deer", "dove", "
            "robin", "seal", "stork", "swan", "toad", "wren")  # fmt: skip
 
 
+class Prepared(NamedTuple):
+    server: dict[str, Any]  # This is the body of the request, without a key pair.
+    hints: dict[str, Any]
+    image: dict[str, Any]
+    lan: dict[str, Any] | None
+
+
 def create(
     cloud: Cloud,
     args: argparse.Namespace,
@@ -74,6 +81,47 @@ def create(
 
     A known distribution that the cloud lacks is downloaded first, which `progress` shows.
     """
+    is_spare = getattr(args, "spare", False)
+
+    def check_name() -> None:
+        taken = {server["name"] for server in cloud.pages("compute", "/servers", "servers")}
+        args.is_duplicate = args.name in taken
+        if args.is_duplicate:
+            if not allow_duplicate:
+                raise Failure(
+                    f"a server named {args.name!r} already exists: choose another name, or omit it to generate one"
+                )
+            from nova0.cli import compat
+
+            compat.warn_duplicate_name(args.name)
+        args.name = args.name or (f"spare-{secrets.token_hex(3)}" if is_spare else invented(taken))
+
+    body, hints, image, lan = prepare(cloud, args, progress, check_name)
+    if not is_spare and (key := args.key or login_key.default(cloud)) and key != "none":
+        body["key_name"] = key
+    creator = cloud
+    if args.host:
+        if not cloud.is_admin and not os.environ.get("OS_CLOUD") and not wants_release_0_1():
+            creator = host_view.admin_in_project(cloud) or cloud
+        if creator is not cloud and "key_name" in body:
+            body["key_name"] = _copy_key(cloud, creator, body["key_name"])
+    try:
+        has_tags = any("tag" in one for one in body.get("block_device_mapping_v2", ()))
+        version = "2.94" if "hostname" in body else "2.42" if has_tags else ""
+        headers = {"OpenStack-API-Version": f"compute {version}"} if version else {}
+        answer = creator.ask("POST", "compute", "/servers", json={"server": body} | hints, headers=headers)
+        server_id = str(answer.json()["server"]["id"])
+        if lan:
+            _connect_to_lan(cloud, server_id)
+    except KeyboardInterrupt:
+        raise interrupted(cloud, args.name, is_duplicate=args.is_duplicate) from None
+    return server_id, image
+
+
+def prepare(
+    cloud: Cloud, args: argparse.Namespace, progress: Progress | None, check_name: Callable[[], None] = lambda: None
+) -> Prepared:
+    """Convert the options of `launch` to a request, and get its image and flavor. `check_name` precedes a download."""
     if getattr(args, "instant", False) and args.container:
         raise Failure("--instant cannot be combined with --container: only virtual machines can be cloned", code=2)
     if is_replicated := getattr(args, "replicated", False):
@@ -92,20 +140,13 @@ def create(
         if _missing_distribution(images, args.image):
             args.image = args.image.lower()  # A downloaded distribution has a lowercase name.
         is_missing = _missing_distribution(images, args.image)
+    is_unknown = not is_missing and all(one["name"] != args.image for one in images)
+    if is_unknown and (qualified := nouns.split_project(cloud, args.image or "")):
+        images, args.image = [one for one in images if one["owner"] == qualified[0]], qualified[1]
     image = {} if is_missing else choose_image(images, args.image)
     if args.flavor:
         choose_flavor(flavors, image, args.flavor)  # A typo must be reported before a long download.
-    taken = {server["name"] for server in cloud.pages("compute", "/servers", "servers")}
-    args.is_duplicate = args.name in taken
-    if args.is_duplicate:
-        if not allow_duplicate:
-            raise Failure(
-                f"a server named {args.name!r} already exists: choose another name, or omit it to generate one"
-            )
-        from nova0.cli import compat
-
-        compat.warn_duplicate_name(args.name)
-    args.name = args.name or (f"spare-{secrets.token_hex(3)}" if is_spare else invented(taken))
+    check_name()
     lan = lans.required_lan(cloud) if getattr(args, "lan", False) else None
     body: dict[str, Any] = {"name": args.name}
     if cell := getattr(args, "cell", None):
@@ -126,6 +167,8 @@ def create(
             _refuse(args, ("user_data",), "--spare")
     if hostname := getattr(args, "hostname", None):
         body["hostname"] = hostname
+    if description := getattr(args, "description", None):
+        body["description"] = description
     if args.user_data:
         # A profile supplies the contents instead of a path.
         data = args.user_data if isinstance(args.user_data, bytes) else user_data.read(Path(args.user_data))
@@ -157,26 +200,9 @@ def create(
         adding_images.warn(image, progress or Progress(quiet=True))
     flavor = _sized_flavor(cloud, flavors, image, given) if given else choose_flavor(flavors, image, args.flavor)
     body |= {"imageRef": image["id"], "flavorRef": flavor["id"]}
-    if not is_spare and (key := args.key or login_key.default(cloud)) and key != "none":
-        body["key_name"] = key
-    creator = cloud
     if args.host:
         body["availability_zone"] = f"nova:{args.host}"
-        if not cloud.is_admin and not os.environ.get("OS_CLOUD") and not wants_release_0_1():
-            creator = host_view.admin_in_project(cloud) or cloud
-        if creator is not cloud and "key_name" in body:
-            body["key_name"] = _copy_key(cloud, creator, body["key_name"])
-    try:
-        has_tags = any("tag" in one for one in body.get("block_device_mapping_v2", ()))
-        version = "2.94" if "hostname" in body else "2.42" if has_tags else ""
-        headers = {"OpenStack-API-Version": f"compute {version}"} if version else {}
-        answer = creator.ask("POST", "compute", "/servers", json={"server": body} | hints, headers=headers)
-        server_id = str(answer.json()["server"]["id"])
-        if lan:
-            _connect_to_lan(cloud, server_id)
-    except KeyboardInterrupt:
-        raise interrupted(cloud, args.name, is_duplicate=args.is_duplicate) from None
-    return server_id, image
+    return Prepared(body, hints, image, lan)
 
 
 def _refuse(args: argparse.Namespace, options: Sequence[str], what: str) -> None:

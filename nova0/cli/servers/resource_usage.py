@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
 
+from nova0.cli import nouns
 from nova0.cli.cloud.cloud import Cloud, NotFound
 from nova0.cli.failure import Failure
 from nova0.cli.output import size
@@ -51,6 +52,9 @@ def tables(cloud: Cloud, everyone: bool, interval_s: float, count: int | None, s
             found = cloud.get("nova0", "/metrics/servers", all_projects=str(everyone).lower())["servers"]
         except NotFound:
             raise Failure("the controller does not report the usage of servers: upgrade it") from None
+        if everyone:
+            projects = nouns.project_names(cloud)
+            found = [one | {"project": projects.get(one.get("project_id"), "-")} for one in found]
         found.sort(key=lambda one: (-sum(one[key] or 0 for key in SORTS.get(sort, ())), one["name"]))
         yield {"at": time.time(), "servers": found}
         if count is not None and not (count := count - 1):

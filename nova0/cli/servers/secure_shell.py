@@ -139,6 +139,9 @@ def command_line(args: argparse.Namespace, name: str, *, prefers_ssh: bool = Fal
     keys = [one for one in (identity, *shared) if one.exists()]
     if not keys:
         hint = "" if args.identity else ", or get the controller's key with `sudo nova0 client --with-key` there"
+        if not args.identity and not server.get("key_name"):
+            rebuild = f"nova0 rebuild --with-key {servers.typed_for(cloud, server)}"
+            hint += f". The server has no key pair: `{rebuild}` erases its disk and gives it a new key"
         raise Failure(f"the key {identity} does not exist: specify one with --identity{hint}")
     command = [*options(keys[0], _alias(cloud, server)), *(word for one in keys[1:] for word in ("-i", str(one)))]
     command += ["-o", f"ProxyCommand={_proxy(args, server['id'])}"]

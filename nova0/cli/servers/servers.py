@@ -8,9 +8,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
 
-from nova0.cli import near
+from nova0.cli import near, nouns
 from nova0.cli.cloud.cloud import Cloud, NotFound
 from nova0.cli.failure import Failure
+from nova0.cli.servers import host_view
 from nova0.objects.states import DISK_PAUSES
 
 POLL_S = 0.25
@@ -28,7 +29,7 @@ _WAYS_OUT = {
 
 
 def find(cloud: Cloud, name: str) -> dict[str, Any]:
-    """The server called `name` (or with that id). Failure when there is none or more than one."""
+    """Return the server with this name, ID or PROJECT/NAME. Raise Failure unless exactly one matches."""
     if _ID.fullmatch(name):
         try:
             found: dict[str, Any] = cloud.get("compute", f"/servers/{name}")["server"]
@@ -36,17 +37,36 @@ def find(cloud: Cloud, name: str) -> dict[str, Any]:
         except NotFound:
             pass
     same = called(cloud, name)
+    scope, plain = {}, name
+    if not same and (qualified := nouns.split_project(cloud, name)):
+        scope, plain = {"all_tenants": "true", "project_id": qualified[0]}, qualified[1]
+        same = called(cloud, plain, **scope)
     if not same:
-        known = [server["name"] for server in cloud.pages("compute", "/servers", "servers")]
-        raise NotFound(f"no server {name!r}: {near.instead(name, known, '`nova0 ps`')}")
+        prefix = name.removesuffix(plain)
+        known = [prefix + server["name"] for server in cloud.pages("compute", "/servers", "servers", **scope)]
+        instead = near.instead(name, known, "`nova0 ps --all`" if scope else "`nova0 ps`")
+        raise NotFound(f"no server {name!r}: {instead}{'' if scope else _elsewhere(cloud, name)}")
     if len(same) > 1:
         raise Failure(f"{len(same)} servers are named {name!r}: use the ID ({', '.join(s['id'] for s in same)})")
     return same[0]
 
 
-def called(cloud: Cloud, name: str) -> list[dict[str, Any]]:
-    """The servers of exactly that name."""
-    alike = cloud.pages("compute", "/servers/detail", "servers", name=f"^{_plain(name)}$")
+def _elsewhere(cloud: Cloud, name: str) -> str:
+    """Return a hint if another project has this server, and the user has an administrator's credentials."""
+    with suppress(Failure):
+        if (admin := host_view.with_host_names(cloud)).is_admin:
+            how = "" if admin is cloud else f"set OS_CLOUD={admin.name} and "
+            if how and nouns.split_project(admin, name):
+                return f". To use PROJECT/NAME, set OS_CLOUD={admin.name}"
+            if others := called(admin, name, all_tenants="true"):
+                project = nouns.project_names(admin).get(id := others[0]["tenant_id"], id)
+                return f". For that of another project, {how}use PROJECT/NAME, such as {typed(f'{project}/{name}')}"
+    return ""
+
+
+def called(cloud: Cloud, name: str, **scope: str) -> list[dict[str, Any]]:
+    """Return the servers with exactly this name."""
+    alike = cloud.pages("compute", "/servers/detail", "servers", name=f"^{_plain(name)}$", **scope)
     return [server for server in alike if server["name"] == name]
 
 
@@ -84,6 +104,11 @@ def _plain(name: str) -> str:
 def typed(name: str) -> str:
     """A name, whoever gave it, as it stands in a line that people copy into a shell."""
     return f"-- {shlex.quote(name)}" if name.startswith("-") else shlex.quote(name)
+
+
+def typed_for(cloud: Cloud, server: dict[str, Any]) -> str:
+    """Return the argument that selects this server in a suggested command: its ID if it is in another project."""
+    return typed(server["name"]) if server.get("tenant_id", cloud.project_id) == cloud.project_id else str(server["id"])
 
 
 def addresses(server: dict[str, Any]) -> list[str]:
@@ -169,9 +194,11 @@ def with_way_out(cloud: Cloud, server: dict[str, Any]) -> Iterator[None]:
     try:
         yield
     except Failure as failure:
+        if failure.message.endswith(" is locked"):
+            raise Failure(f"{failure.message}. Run `nova0 unlock {typed_for(cloud, server)}` first") from failure
         if "paused" in failure.message:
             refuse_disk_pause(cloud, server)
         if "vm_state" not in failure.message or server["status"] not in _WAYS_OUT:
             raise
-        ways = " or ".join(f"`nova0 {verb} {typed(server['name'])}`" for verb in _WAYS_OUT[server["status"]])
+        ways = " or ".join(f"`nova0 {verb} {typed_for(cloud, server)}`" for verb in _WAYS_OUT[server["status"]])
         raise Failure(f"{failure.message}. Run {ways} first", failure.code) from failure

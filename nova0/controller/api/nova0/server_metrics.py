@@ -51,13 +51,13 @@ def show_host(request: Request, host: str) -> dict[str, Any]:
 @route("GET", "/metrics/servers", needs="reader", query=_ALL_PROJECTS, returns={"servers": list})
 def current_of_servers(request: Request) -> dict[str, Any]:
     """List the last sample of each running server."""
-    return _current(request, "servers", "SELECT uuid, name FROM instance WHERE deleted_at IS NULL")
+    return _current(request, "servers", "SELECT uuid, name, project_id FROM instance WHERE deleted_at IS NULL")
 
 
 @route("GET", "/metrics/volumes", needs="reader", query=_ALL_PROJECTS, returns={"volumes": list})
 def current_of_volumes(request: Request) -> dict[str, Any]:
     """List the last sample of each volume that a running server uses."""
-    return _current(request, "volumes", "SELECT id, name FROM volume WHERE TRUE")
+    return _current(request, "volumes", "SELECT id, name, project_id FROM volume WHERE TRUE")
 
 
 @route("GET", "/metrics/prometheus", needs="admin", gives="text/plain")
@@ -77,6 +77,7 @@ def _current(request: Request, kind: str, query: str) -> dict[str, Any]:
     if of_all and not request.context.is_admin:
         raise Forbidden("all_projects: only an administrator can view the usage of other projects.")
     condition, values = ("", ()) if of_all else (" AND project_id = ?", (request.project_id,))
-    names = dict(request.store.read(lambda: DATABASE.rows(query + condition, values)))
-    found = usage.current(kind, list(names)) if usage else {}
-    return {kind: [{"id": id, "name": names[id]} | sample for id, sample in found.items()]}
+    rows = request.store.read(lambda: list(DATABASE.rows(query + condition, values)))
+    named = {id: {"id": id, "name": name, "project_id": project_id} for id, name, project_id in rows}
+    found = usage.current(kind, list(named)) if usage else {}
+    return {kind: [named[id] | sample for id, sample in found.items()]}
