@@ -7,6 +7,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from nova0.controller.compute.hosts import outdated_servers
+from nova0.controller.workflows import launch_class
 from tests.operations.test_workflows import OPERATIONS, commits, crash_at_commit, ended, start, student
 from tests.operations.world import CONTROLLER, HOSTS
 
@@ -112,8 +113,21 @@ def test_a_failed_build_is_replaced_but_a_server_that_has_run_is_kept(world):
     world.only(*HOSTS)
     [created] = launch(world, name)["results"]
     assert world.request("POST", f"/v2.1/servers/{created['id']}/action", {"os-resetState": {"state": "error"}}).ok
+    world.store.write(lambda: launch_class._delete_failed_build(created["id"]))  # Its owner repaired a failed build.
     [refused] = launch(world, name)["results"]
     assert "was kept" in refused["error"] and servers_of(world, project) == [created["id"]]
+
+
+def test_each_student_gets_a_copy_of_the_teachers_volume_snapshot(world):
+    name, projects = new_class(world, {}, {"quotas": {"volumes": 0}})
+    volume = world.new_volume(imageRef=world.image)
+    snapshot = world.request("POST", "/volume/v3/snapshots", {"snapshot": {"volume_id": volume}}).json()["snapshot"]
+    world.wait_idle()
+    root = {"source_type": "snapshot", "destination_type": "volume", "uuid": snapshot["id"], "boot_index": 0}
+    operation = launch(world, name, imageRef="", block_device_mapping_v2=[root | {"volume_size": 1}])
+    assert outcomes(operation) == ["created", "failed"], operation
+    assert world.sql("SELECT project_id FROM volume WHERE snapshot_id = ?", snapshot["id"]) == [(projects[0],)]
+    assert world.request("DELETE", f"/volume/v3/snapshots/{snapshot['id']}").ok
 
 
 def test_the_teachers_own_network_is_refused(world):

@@ -34,7 +34,7 @@ def run(args: argparse.Namespace) -> Result:
     from nova0.cli.machine import settings
     from nova0.cli.servers import acting, restore_points
 
-    if not args.yes and sys.stdin.isatty() and settings.load(args).confirm_rm:
+    if not args.yes and sys.stdin.isatty() and settings.confirms_rm(args):
         asking.confirm(terminal.cell(f"Delete {', '.join(args.names)} with the data on the disks?"), yes=False)
     cloud, points = Cloud.of(args), {}
 

@@ -42,6 +42,14 @@ def folder(args: argparse.Namespace) -> Path:
     return Path(paths.absolute(folder or ""))
 
 
+def confirms_rm(args: argparse.Namespace) -> bool:
+    """Return the option confirm_rm. The slow configuration library is loaded only if something can set it."""
+    from nova0.system import paths
+
+    may_be_set = "NOVA0_CONFIRM_RM" in os.environ or args.config_file or paths.config_files()
+    return bool(may_be_set and load(args).confirm_rm)
+
+
 # Where options are declared that a controller or a host reads; so that all are listed wherever asked from.
 _DECLARED_IN = ("nova0.controller", "nova0.host", "nova0.processes", "nova0.agents")
 
