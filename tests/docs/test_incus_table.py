@@ -11,7 +11,7 @@ PAGE = Path(__file__).parents[2] / "docs/how-to/from-incus.md"
 
 def test_everyday_tasks_take_no_more_commands_than_in_incus():
     rows = [line.split(" | ")[1:] for line in PAGE.read_text().splitlines() if "`incus " in line]
-    assert len(rows) == 39
+    assert len(rows) == 40
     parser = main.build_parser()
     for row in rows:
         incus, nova0 = (re.findall("`(.*?)`", cell) for cell in row)
