@@ -22,7 +22,7 @@ NEEDS_CEPH = "It needs the Ceph add-on."
 
 # Each table has the names that the matrix leaves out, by the reason.
 OTHER_KINDS = {
-    NO_SERVER: "cache-images create-class import-image volume.manage_existing volume.upload",
+    NO_SERVER: "cache-images create-class import-image launch-class volume.manage_existing volume.upload",
     "It works on a whole project.": "empty reset purge",
     NEEDS_CEPH: "replicate-server",
     "It needs a second cloud.": "cell_boot cell_move cell_snapshot",
@@ -54,8 +54,9 @@ ACTIONS_OF_COMMANDS = {
 OTHER_COMMANDS = {
     NO_SERVER: "import backup-test backup-files backup-fetch guests-release",
     SAME_AS_EXEC: "shell ssh tunnel console vnc screenshot",
+    "The row `lock` requests the same actions.": "lock unlock",
     ONLY_RECORDS: "balancer-add balancer-create balancer-remove firewall-add firewall-list net-trace schedule-explain "
-    "snapshot-list snapshot-show trace volume-backups volume-show volume-snapshot-list",
+    "snapshot-list snapshot-show tag untag trace volume-backups volume-show volume-snapshot-list",
     "It refuses an attached volume.": "volume-rm volume-unmanage",
     NEEDS_CEPH: "replicate",
     NEEDS_CD: "cdrom",
