@@ -134,26 +134,17 @@ def _servers(args: argparse.Namespace) -> Result:
 
 
 def _print_servers(rows: list[dict[str, Any]], *, has_cells: bool, has_updates: bool, has_projects: bool) -> None:
-    titles = [
-        "NAME",
-        *["PROJECT"] * has_projects,
-        "STATUS",
-        *(["CELL"] if has_cells else []),
-        "HOST",
-        "HOST STATE",
-        "ADDRESS",
-        "AGE",
-    ]
+    titles = ["NAME", "STATUS", *(["CELL"] if has_cells else []), "HOST", "HOST STATE", "ADDRESS", "AGE"]
     has_exits = any(row["restarts"] or row["last_exit_status"] for row in rows)
     has_health = any(row["health"] for row in rows)
     has_replicated = any(row["replicated"] for row in rows)
     titles += ["REPLICATED"] * has_replicated
+    titles += ["HEALTH"] * has_health + ["RESTARTS", "LAST EXIT"] * has_exits + ["UPDATE"] * has_updates
     show_table(
-        titles + ["HEALTH"] * has_health + ["RESTARTS", "LAST EXIT"] * has_exits + ["UPDATE"] * has_updates,
+        titles + ["PROJECT"] * has_projects,
         [
             [
                 row["name"],
-                *[row["project"]] * has_projects,
                 row["status"] + (f" ({row['task']})" if row["task"] else ""),
                 *([f"{row['cell']} ({row['cell_state']})" if row["cell"] else "-"] if has_cells else []),
                 row["host"] or "-",
@@ -164,6 +155,7 @@ def _print_servers(rows: list[dict[str, Any]], *, has_cells: bool, has_updates: 
                 *[row["health"] if row["health"] and row["status"] == "ACTIVE" else "-"] * has_health,
                 *["-" if row[key] is None else str(row[key]) for key in ("restarts", "last_exit_status") if has_exits],
                 *[row["update"] or "-"] * has_updates,
+                *[row["project"]] * has_projects,
             ]
             for row in rows
         ],

@@ -137,5 +137,5 @@ def test_a_teacher_launches_a_server_for_each_student(run, tmp_path):
         ("ann", "skipped"),
         ("team", "created"),
     ]
-    rows = {tuple(one.split()[:2]) for one in run("ps --all").stdout.splitlines()}
+    rows = {(one.split()[0], one.split()[-1]) for one in run("ps --all").stdout.splitlines()}
     assert rows >= {("NAME", "PROJECT"), ("homework", "ann"), ("homework", "team"), ("model", "demo")}
