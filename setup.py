@@ -77,6 +77,7 @@ setup(
             "openapi-spec-validator>=0.9,<0.10",
             "atheris>=3; sys_platform == 'linux' and python_version < '3.15'",  # It has no build for 3.15 yet.
             "tempest==47.0.0",
+            "moto[dynamodb,ssm]>=5.2",
             "aiosmtpd>=1.4",
             "gunicorn>=23",
             "playwright>=1.50",

@@ -83,6 +83,8 @@ def redirect_aws(cloud: EphemeralCloud, patch: pytest.MonkeyPatch) -> None:
     """Make new AWS clients use `cloud` until `patch` is undone. Keys that were set for this cloud are kept."""
     import boto3
 
+    from nova0.testing import moto_routing
+
     if wants_release("0.2"):
         return
     variables = cloud.aws_environment | dict.fromkeys(_AWS_FILES, os.devnull)
@@ -95,6 +97,7 @@ def redirect_aws(cloud: EphemeralCloud, patch: pytest.MonkeyPatch) -> None:
     for name, value in variables.items():
         patch.setenv(name, value)
     patch.setattr(boto3, "DEFAULT_SESSION", None)
+    moto_routing.install(cloud, patch, variables["AWS_ACCESS_KEY_ID"], variables["AWS_SECRET_ACCESS_KEY"])
 
 
 def _is_selected(cloud: EphemeralCloud) -> bool:

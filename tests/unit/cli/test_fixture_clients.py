@@ -90,3 +90,75 @@ def test_an_applications_own_clients_use_the_test_cloud(tmp_path):
     command = [sys.executable, "-m", "pytest", "-o", "nova0_external_network=false"]
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=180)
     assert "5 passed" in done.stdout, done.stdout
+
+
+MOTO_TESTS = """
+import socket
+import boto3, pytest
+from botocore.exceptions import ClientError
+from moto import mock_aws
+
+@pytest.fixture(autouse=True)
+def only_loopback(monkeypatch):
+    resolve = socket.getaddrinfo
+    def guarded(host, *args, **more):
+        if host != "127.0.0.1":
+            pytest.fail(f"a client tried to reach {host}")
+        return resolve(host, *args, **more)
+    monkeypatch.setattr(socket, "getaddrinfo", guarded)
+
+@pytest.fixture
+def mock():
+    with mock_aws():
+        yield
+
+def use_both(nova0_boto3):
+    sqs = boto3.client("sqs", "eu-west-1")
+    queue = sqs.create_queue(QueueName="jobs")["QueueUrl"]
+    assert "eu-west-1" in queue
+    sqs.send_message(QueueUrl=queue, MessageBody="job")
+    assert nova0_boto3.client("sqs", "eu-west-1").receive_message(QueueUrl=queue)["Messages"][0]["Body"] == "job"
+    boto3.client("s3").create_bucket(Bucket="files")
+    assert [one["Name"] for one in nova0_boto3.client("s3").list_buckets()["Buckets"]] == ["files"]
+    assert [one.name for one in boto3.resource("ec2").images.all()] == ["tiny"]
+
+@mock_aws
+def test_decorator(nova0_boto3):
+    use_both(nova0_boto3)
+
+def test_mock_first(mock, nova0_boto3):
+    use_both(nova0_boto3)
+
+def test_other_protocols_and_shared_services(nova0_boto3):
+    account = boto3.client("sts").get_caller_identity()["Account"]
+    with mock_aws():
+        key = {"AttributeName": "id"}
+        table = boto3.resource("dynamodb").create_table(
+            TableName="rows", KeySchema=[key | {"KeyType": "HASH"}], BillingMode="PAY_PER_REQUEST",
+            AttributeDefinitions=[key | {"AttributeType": "S"}])
+        table.put_item(Item={"id": "a"})
+        assert table.scan()["Items"] == [{"id": "a"}]
+        assert boto3.client("route53").list_hosted_zones()["HostedZones"] == []
+        sts, ssm = boto3.client("sts"), boto3.client("ssm")
+        assert sts.get_caller_identity()["Account"] == account != "123456789012"
+        assert sts.assume_role(RoleArn="arn:aws:iam::123456789012:role/app", RoleSessionName="one")["Credentials"]
+        ssm.put_parameter(Name="/app/a", Value="b", Type="String")
+        assert ssm.get_parameter(Name="/app/a")["Parameter"]["Value"] == "b"
+        image = ssm.get_parameter(Name="/aws/service/debian/release/13/latest/amd64")["Parameter"]["Value"]
+        assert image == boto3.client("ec2").describe_images()["Images"][0]["ImageId"]
+
+def test_outside_the_mock_every_client_reaches_nova0(nova0_boto3):
+    before = boto3.client("sqs")
+    with mock_aws():
+        during = boto3.client("sqs")
+        assert before.create_queue(QueueName="jobs") and during.list_queues()["QueueUrls"]
+    for client in (before, during, boto3.client("sqs")):
+        with pytest.raises(ClientError, match="nova0"):
+            client.list_queues()
+"""
+
+
+def test_moto_answers_for_the_services_that_nova0_lacks(tmp_path):
+    (tmp_path / "test_users.py").write_text(MOTO_TESTS)
+    done = subprocess.run([sys.executable, "-m", "pytest"], cwd=tmp_path, capture_output=True, text=True, timeout=180)
+    assert "4 passed" in done.stdout, done.stdout
