@@ -191,10 +191,14 @@ class Traces(Protocol):
         """As that caller may see it. None: it is not kept, or another project's. Hosts are waited for 2 s at most."""
 
 
+_HOST_HEADER = re.compile(r"([A-Za-z0-9_.-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\])(:[0-9]{1,5})?")
+
+
 class TestCloud(Protocol):
     """The controls that only an ephemeral cloud has."""
 
     faults: Any  # A testing.faults.Faults, whose module depends on this one.
+    follows_host_header: bool  # Its clients use various names and ports, as they do for a container.
 
     def reset(self) -> None: ...
 
@@ -272,16 +276,21 @@ class Services:
         return [url, *(_with_host(url, name) for name in self.acme_file.names() if self.acme_file.serves(name))]
 
     def for_host(self, header: str) -> Services:
-        """Return the services for a request. Their URLs follow its Host header only if that has an ACME name."""
+        """Return the services for a request. URLs follow its Host header only for an ACME name or a test cloud."""
+        if self.testing and self.testing.follows_host_header and _HOST_HEADER.fullmatch(header):
+            return self._view(f"http://{header}", {})
         found = self.public_url.startswith("https:") and re.fullmatch(r"([^:]+)(:[0-9]{1,5})?", header.lower())
         if not found or not self.acme_file.serves(found[1]):
             return self
-        view = object.__new__(_View)
-        view.__dict__, view.original = self.__dict__, self
-        view.own_urls = {api: _with_host(url, found[1]) for api, url in self.own_urls.items()}
+        own_urls = {api: _with_host(url, found[1]) for api, url in self.own_urls.items()}
         # A port that is not dedicated to one API is the shared port, or is forwarded to it.
         is_dedicated = any(url.endswith(found[2] or ":443") for url in self.own_urls.values())
-        view.public_url = _with_host(self.public_url, found[1]) if is_dedicated else f"https://{found[0]}"
+        return self._view(_with_host(self.public_url, found[1]) if is_dedicated else f"https://{found[0]}", own_urls)
+
+    def _view(self, public_url: str, own_urls: dict[str, str]) -> Services:
+        view = object.__new__(_View)
+        view.__dict__, view.original = self.__dict__, self
+        view.public_url, view.own_urls = public_url, own_urls
         return view
 
 

@@ -6,7 +6,7 @@ import logging
 import os
 import secrets
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
@@ -63,9 +63,14 @@ _USERS = ("admin", "demo")
 
 
 class ControllerProcess:
-    """With failover, the leader passes its running `node` and the `epoch` of its lease."""
+    """With failover, the leader passes its running `node` and the `epoch` of its lease.
 
-    def __init__(self, node: Node | None = None, epoch: int = 0) -> None:
+    Only an ephemeral cloud passes `test_passwords`, which replace the random passwords and get the same cheap hash.
+    """
+
+    def __init__(
+        self, node: Node | None = None, epoch: int = 0, *, test_passwords: Mapping[str, str] | None = None
+    ) -> None:
         state_dir = node_options.state_dir()
         cluster = cluster_key()
         self.location, self._lease_epoch = factory.configured(state_dir), epoch
@@ -82,7 +87,7 @@ class ControllerProcess:
         self.witness = Witness(store_facts.store_id, cluster, store_facts.boot, in_file=isinstance(self.location, Path))
         self.see_store()
         generated = [user for user in _USERS if not _password_file(state_dir, user).exists()]
-        known = passwords(state_dir)
+        known = passwords(state_dir, test_passwords)
         bootstrap(self.store, known["admin"], known["demo"], generated=generated)
         self.store.write(seed_flavors)
         self.controller = Controller(
@@ -264,8 +269,8 @@ def _password_file(state_dir: Path, user: str) -> Path:
     return state_dir / "secrets" / f"{user}.password"
 
 
-def passwords(state_dir: Path) -> dict[str, str]:
-    """{user: password} of admin and demo: generated once, each in a file of mode 0600."""
+def passwords(state_dir: Path, chosen: Mapping[str, str] | None = None) -> dict[str, str]:
+    """{user: password} of admin and demo: chosen or generated once, each in a file of mode 0600."""
     from nova0.mesh.trust.keys import write_secret
 
     found = {}
@@ -273,7 +278,7 @@ def passwords(state_dir: Path) -> dict[str, str]:
         path = _password_file(state_dir, user)
         if not path.exists():
             path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-            write_secret(path, secrets.token_urlsafe(18).encode())
+            write_secret(path, ((chosen or {}).get(user) or secrets.token_urlsafe(18)).encode())
         found[user] = path.read_text().strip()
         if not found[user]:
             raise RuntimeError(f"{path} is empty: restore it from a backup, or write {user}'s password into it")

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import selectors
 import shutil
 import subprocess
 import sys
 import tempfile
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Self
 
 from nova0.deprecation import wants_release_0_1
+from nova0.testing import credentials
 
 MEMORY = "/dev/shm"  # noqa: S108 - the folder in it is made by mkdtemp
 MEMORY_LEAST_BYTES = 256 << 20  # a container's has 64 MiB, which is what the store keeps free of images
@@ -45,6 +48,8 @@ class EphemeralCloud:
         self._port, self._detached, self._hosts = port, detached, hosts
         self._external_network = not wants_release_0_1() if external_network is None else external_network
         self._token = ""
+        self._credentials: dict[str, str] = {}
+        self._start_failure = "the ephemeral cloud did not start"
         self.process: subprocess.Popen[bytes] | None = None
         self.facts: dict[str, Any] = {}  # what `nova0 up --ephemeral --json` prints
 
@@ -147,13 +152,11 @@ class EphemeralCloud:
             return "the process wrote no log"
 
     def _run(self) -> dict[str, Any]:
-        owner = 0 if self._detached else os.getpid()
-        arguments = (self.folder, self._port, owner, self._hosts, int(self._external_network))
-        command = [sys.executable, "-P", "-m", "nova0.cli.ephemeral", *map(str, arguments)]
+        inherited = {name: value for name, value in os.environ.items() if not name.startswith("NOVA0_")}
         with open(self.folder / "log", "ab") as log:
             self.process = subprocess.Popen(
-                command,
-                env={name: value for name, value in os.environ.items() if not name.startswith("NOVA0_")},
+                [sys.executable, "-P", "-m", *map(str, self._module_and_arguments())],
+                env=inherited | self._credentials,
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.PIPE,
                 stderr=log,
@@ -165,8 +168,12 @@ class EphemeralCloud:
             line = lines.readline() if selector.select(READY_WITHIN_S) else b""
         facts: dict[str, Any] = json.loads(line) if line else {"error": self.last_words()}
         if "error" in facts:
-            raise CloudError(f"the ephemeral cloud did not start: {facts['error']}")
+            raise CloudError(f"{self._start_failure}: {facts['error']}")
         return facts
+
+    def _module_and_arguments(self) -> list[object]:
+        owner = 0 if self._detached else os.getpid()
+        return ["nova0.cli.ephemeral", self.folder, self._port, owner, self._hosts, int(self._external_network)]
 
     def _post(self, what: str, body: Any) -> None:
         self._request("POST", f"/nova0/v1/testing/{what}", body)
@@ -201,6 +208,34 @@ class EphemeralCloud:
             raise CloudError(f"{path.rpartition('/')[2]}: {self.url} is unreachable: {error}") from error
         finally:
             connection.close()
+
+
+class ConfiguredCloud(EphemeralCloud):
+    """The cloud of `nova0 up --ephemeral`, which can have chosen credentials and listen on another address."""
+
+    def __init__(self, port: int, chosen: Mapping[str, str], listen: str | None, **options: Any) -> None:
+        super().__init__(port, **options)
+        self._credentials, self._listen = dict(chosen), listen
+
+    def _module_and_arguments(self) -> list[object]:
+        return [*super()._module_and_arguments(), self._listen or ""]
+
+
+class AttachedCloud(EphemeralCloud):
+    """A test cloud that runs elsewhere, such as in a container. `start` signs in, and `stop` leaves it running."""
+
+    def __init__(self, url: str) -> None:
+        """Read the passwords from the environment. Raise ValueError if they are missing or the URL is invalid."""
+        super().__init__()
+        if not re.fullmatch(r"http://[^/@?#\s]+/?", url):
+            raise ValueError("the URL must have the form http://HOST:PORT")
+        self._url, self._credentials = url.rstrip("/"), credentials.chosen()
+        if missing := [name for name in credentials.PASSWORDS.values() if name not in self._credentials]:
+            raise ValueError(f"set {' and '.join(missing)} as for the cloud at {url}")
+        self._start_failure = f"cannot use {url} as a test cloud"
+
+    def _module_and_arguments(self) -> list[object]:
+        return ["nova0.cli.ephemeral.attach", self.folder, self._url]
 
 
 def _in_memory() -> str | None:

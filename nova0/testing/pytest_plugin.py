@@ -8,24 +8,37 @@ from typing import Any
 import pytest
 
 from nova0.testing import redirection
-from nova0.testing.cloud import CloudError, EphemeralCloud
+from nova0.testing.cloud import AttachedCloud, CloudError, EphemeralCloud
 
 _EXTERNAL_NETWORK = "nova0_external_network"
 _cloud_options: dict[str, Any] = {}
+_attached: list[AttachedCloud] = []
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addini(_EXTERNAL_NETWORK, "give nova0's cloud an external network and a router", type="bool", default=None)
+    parser.addoption("--nova0-url", metavar="URL", help="use the nova0 test cloud at this URL instead of starting one")
 
 
 def pytest_configure(config: pytest.Config) -> None:
     _cloud_options["external_network"] = config.getini(_EXTERNAL_NETWORK)
+    _attached.clear()
+    if (url := config.getoption("--nova0-url")) is None:
+        return
+    if _cloud_options["external_network"] is not None:
+        raise pytest.UsageError(f"--nova0-url: {_EXTERNAL_NETWORK} cannot change a cloud that is already running")
+    if len(config.getoption("tx", None) or ()) > 1:
+        raise pytest.UsageError("--nova0-url: parallel workers would reset the cloud during each other's tests")
+    try:
+        _attached.append(AttachedCloud(url))
+    except ValueError as error:
+        raise pytest.UsageError(f"--nova0-url: {error}") from None
 
 
 @pytest.fixture(scope="session")
 def nova0_session_cloud() -> Iterator[EphemeralCloud]:
     """One ephemeral nova0 cloud for the whole run, as earlier tests left it."""
-    with EphemeralCloud(**_cloud_options) as cloud:
+    with _attached[0] if _attached else EphemeralCloud(**_cloud_options) as cloud:
         yield cloud
 
 
@@ -45,6 +58,8 @@ def nova0_cloud(nova0_session_cloud: EphemeralCloud) -> Iterator[EphemeralCloud]
     try:
         nova0_session_cloud.reset()
     except CloudError:  # an earlier test has ended it, or locked its administrator out
+        if _attached:  # It cannot be restarted from here.
+            raise
         nova0_session_cloud.stop()
         nova0_session_cloud.start()
     with redirection.openstack_redirected(nova0_session_cloud):  # A restarted cloud has another address.

@@ -12,7 +12,9 @@ In the foreground, Ctrl-C stops the agents, and guests keep running. The API lis
 
 --fake --ephemeral starts a temporary cloud for testing API clients. It uses a free port and a separate clouds.yaml, so
 it does not affect your files or other clouds. It supports resets and fault injection. It is removed when this command
-or its parent process exits or, with --daemon, when the daemon is terminated.
+or its parent process exits or, with --daemon, when the daemon is terminated. Its credentials are random, unless you set
+NOVA0_EPHEMERAL_DEMO_PASSWORD, NOVA0_EPHEMERAL_ADMIN_PASSWORD, or NOVA0_EPHEMERAL_ACCESS_KEY and
+NOVA0_EPHEMERAL_SECRET_KEY.
 
 Example:
     $ sudo nova0 up --daemon
@@ -24,6 +26,7 @@ Example:
 """
 
 import argparse
+import os
 
 from nova0.cli import machine_status, number
 from nova0.cli.failure import Failure
@@ -59,6 +62,11 @@ def configure(parser: argparse.ArgumentParser) -> None:
         "--external-network",
         action=argparse.BooleanOptionalAction,
         help="with --ephemeral: create the external network `public` and a router (default: yes)",
+    )
+    parser.add_argument(
+        "--listen",
+        metavar="ADDR",
+        help="with --ephemeral: serve plain HTTP on this IPv4 address, under any host name (default: loopback only)",
     )
     parser.add_argument("--json", action="store_true", help="with --daemon or --ephemeral: print JSON")
     parser.add_argument(
@@ -104,6 +112,15 @@ def run(args: argparse.Namespace) -> Result | int:
         raise Failure("--json requires --ephemeral or --daemon", code=2)
     if args.port == 0 or args.hosts:
         raise Failure(f"{'--hosts' if args.hosts else '--port 0'} requires --ephemeral", code=2)
+    if args.listen is not None:
+        raise Failure("--listen requires --ephemeral: use --public for a lasting cloud", code=2)
+    from nova0.testing import credentials
+
+    if chosen := [name for name in credentials.VARIABLES if name in os.environ]:
+        raise Failure(
+            f"only a test cloud accepts chosen credentials: unset {', '.join(chosen)}, or add --fake --ephemeral",
+            code=2,
+        )
     from nova0.cli.cluster import bring_up
 
     return machine_status.as_json(bring_up.up)(args)

@@ -11,9 +11,11 @@ import signal
 import subprocess
 import sys
 import time
+from ipaddress import IPv4Address
 
 from nova0.cli.failure import Failure
-from nova0.testing import CloudError, EphemeralCloud
+from nova0.testing import CloudError, EphemeralCloud, credentials
+from nova0.testing.cloud import ConfiguredCloud
 
 LOOK_S = 0.2  # whether who started this command is still there
 OF_LASTING_CLOUDS = (
@@ -39,10 +41,20 @@ def up(args: argparse.Namespace) -> int:
         raise Failure(
             f"--ephemeral cannot be combined with {', '.join(given)}: it runs simulated hosts on loopback", code=2
         )
+    try:
+        chosen = credentials.chosen()
+    except ValueError as error:
+        raise Failure(str(error), code=2) from None
+    try:
+        listen = None if args.listen is None else str(IPv4Address(args.listen))
+    except ValueError:
+        raise Failure(f"--listen: {args.listen!r} is not an IPv4 address, such as 0.0.0.0", code=2) from None
     for number in (signal.SIGINT, signal.SIGTERM):  # a shell's `&` has the first ignored
         signal.signal(number, signal.default_int_handler)
-    cloud = EphemeralCloud(
+    cloud = ConfiguredCloud(
         args.port or 0,
+        chosen,
+        listen,
         detached=args.daemon,
         hosts=args.hosts or 1,
         external_network=args.external_network,

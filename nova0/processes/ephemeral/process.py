@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import gevent
+from gevent.event import Event
 from gevent.lock import RLock
 
 from nova0 import config, log, rpcapi
@@ -27,26 +29,33 @@ if TYPE_CHECKING:
 LOOPBACK = "127.0.0.1"
 HOST = "fake1"
 READY_WITHIN_S = 30.0
+SEEDING_HEADER = "X-Nova0-Seeding"  # It marks the requests that create the initial resources.
 
 
 class EphemeralProcess:
     """Answers from when it is made. Raises PortTaken. It is never stopped: the process ends."""
 
-    def __init__(self, folder: Path, port: int, hosts: int = 1) -> None:
-        listener = server.listen(LOOPBACK, port)
-        self.url = f"http://{LOOPBACK}:{listener.getsockname()[1]}"
+    def __init__(
+        self, folder: Path, port: int, hosts: int = 1, listen: str = "", passwords: Mapping[str, str] | None = None
+    ) -> None:
+        """With `listen`, URLs follow each request's Host header, and clients wait until `ready` has returned."""
+        listener = server.listen(listen or LOOPBACK, port, "choose another --port" + " or --listen" * bool(listen))
+        address = LOOPBACK if listen in ("", "0.0.0.0") else listen  # noqa: S104 - the user's choice
+        self.url = f"http://{address}:{listener.getsockname()[1]}"
+        self.follows_host_header, self._is_ready = bool(listen), Event()
         _configure(folder, self.url)
         (folder / "run").mkdir()
         rpcapi.surfaces()  # whose topics go into the certificate
         identity.create_cluster(node_options.mesh_dir(), HOST)
-        process = ControllerProcess()
+        process = ControllerProcess(test_passwords=passwords)
         self._controller, self._resetting = process.controller, RLock()
         services = self._controller.services
         self.faults = Faults()
         self._controller.context.instead_of_step = self.faults.instead_of_step
         self._gate = Gate(make_app(services), self.faults)
         services.testing = self
-        server.serve_at([server.Port(listener, self._gate, None)], server.CONNECTIONS_MOST)  # clients share an address
+        served = server.Port(listener, self._serve_when_ready if listen else self._gate, None)
+        server.serve_at([served], server.CONNECTIONS_MOST)  # clients share an address
         process.node.settings.usual_door_port = 0  # which is a lasting cloud's
         process.node.start()
         self._controller.start()
@@ -60,6 +69,13 @@ class EphemeralProcess:
                 gevent.sleep(0.005)
         kinds.known()  # Otherwise the database thread could import these modules at the same time as a request.
         self._saved = SavedState(self._controller.store, self._controller.services.state_dir)
+        self._is_ready.set()
+
+    def _serve_when_ready(self, environ: dict[str, Any], start_response: Callable[..., Any]) -> Iterable[bytes]:
+        """Hold early requests, which would find no keys or image, and whose changes would survive each reset."""
+        if f"HTTP_{SEEDING_HEADER.upper().replace('-', '_')}" not in environ:
+            self._is_ready.wait()
+        return self._gate(environ, start_response)
 
     def reset(self) -> None:
         """In a request. Other requests and operations that are under way are ended."""
