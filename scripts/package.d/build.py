@@ -1,4 +1,4 @@
-"""Builds the .deb files from a wheel. scripts/package runs this in an environment that has the wheel installed.
+"""Builds the release files from a wheel. scripts/package runs this in an environment that has the wheel installed.
 
 The program is a virtual environment in /usr/lib/nova0 with binary wheels of its dependencies, because Debian's versions
 are too old. libvirt's Python module comes from Debian.
@@ -15,6 +15,9 @@ import subprocess
 import sys
 import tempfile
 from pathlib import Path
+
+import container_image
+import repository
 
 from nova0 import __version__
 from nova0.cli import manual
@@ -42,27 +45,68 @@ def main() -> None:
     parser.add_argument("--arch", choices=list(ARCHITECTURES), default=own_arch)
     parser.add_argument("--tiny", type=Path)
     parser.add_argument("--output", type=Path, default=REPO / "dist")
+    parser.add_argument("--repository", type=Path)
+    parser.add_argument("--key")
+    parser.add_argument("--image", action="store_true")
+    parser.add_argument("--only-image", action="store_true")
     args = parser.parse_args()
+    if bool(args.repository) != bool(args.key):
+        parser.error("--repository and --key need each other")
+    if args.only_image and (args.release or args.tiny or args.repository):
+        parser.error("--only-image builds no package, so it cannot be combined with --release, --tiny or --repository")
+    wants_image = args.image or args.only_image
+    if wants_image and args.arch != own_arch:
+        parser.error(f"the image for {args.arch} must be built on an {args.arch} machine")
+    if wants_image and not shutil.which("mmdebstrap"):
+        parser.error("the image needs mmdebstrap: apt-get install mmdebstrap")
     if args.tiny and not (args.tiny / "tiny.json").is_file():
         parser.error(f"--tiny: {args.tiny} has no tiny.json")
     os.umask(0o022)
+    releases = [args.release] if args.release else list(RELEASES)
+    packages = {one: args.output / f"nova0_{package_version(one)}_{args.arch}.deb" for one in releases}
+    if args.repository:
+        repository.check(args.repository, args.key, packages)
     args.output.mkdir(parents=True, exist_ok=True)
+    if not args.only_image:
+        build_packages(args, packages)
+    if wants_image:
+        build_image(args)
+    if args.repository:
+        repository.publish(args.repository, args.key, packages)
+        print(f"{args.repository} (apt repository)")
+
+
+def package_version(release: str) -> str:
+    return f"{__version__.replace('.dev', '~dev')}+deb{release}"
+
+
+def build_image(args: argparse.Namespace) -> None:
+    print("building the container image", flush=True)
+    archive = args.output / f"nova0-test_{__version__}_{args.arch}.tar"
+    with tempfile.TemporaryDirectory() as work:
+        root = Path(work, "root")
+        add_program(root, str(args.wheel), container_image.RELEASE, args.arch)
+        container_image.build(root, archive, __version__, args.arch)
+    print(f"{archive} ({archive.stat().st_size / 1e6:.0f} MB)")
+
+
+def build_packages(args: argparse.Namespace, packages: dict[str, Path]) -> None:
+    """Build the file that `packages` names for each Debian release."""
     with tempfile.TemporaryDirectory() as work:
         image = args.tiny or tiny.build(Path(work, "tiny"), print, args.arch).manifest.parent
-        for release in [args.release] if args.release else RELEASES:
+        for release, package in packages.items():
             print(f"building the package for Debian {release}", flush=True)
             root = Path(work, release)
-            add_program(root, args.wheel, release, args.arch)
+            add_program(root, f"{args.wheel}[openstack,postgresql,s3]", release, args.arch)
             shutil.copytree(image, root / PREFIX / "share/tiny", copy_function=shutil.copyfile)
             (root / PREFIX / "share/tiny").chmod(0o755)
             add_system_files(root, release)
-            version = add_control_files(root, release, args.arch)
-            package = args.output / f"nova0_{version}_{args.arch}.deb"
+            add_control_files(root, release, args.arch)
             run("dpkg-deb", "--root-owner-group", "-Zzstd", "-z9", "--build", str(root), str(package))
             print(f"{package} ({package.stat().st_size / 1e6:.0f} MB)")
 
 
-def add_program(root: Path, wheel: Path, release: str, arch: str) -> None:
+def add_program(root: Path, requirement: str, release: str, arch: str) -> None:
     """Create the virtual environment for the release's Python, which need not be installed here."""
     minor, glibc = RELEASES[release]
     machine, prefix = ARCHITECTURES[arch][0], root / PREFIX
@@ -72,7 +116,7 @@ def add_program(root: Path, wheel: Path, release: str, arch: str) -> None:
         *(sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile"),
         *("--root-user-action=ignore", "--only-binary=:all:", f"--python-version=3.{minor}", f"--target={packages}"),
         *(f"--platform={platform}_{machine}" for platform in platforms),
-        f"{wheel}[openstack,postgresql,s3]",
+        requirement,
     )
     shutil.rmtree(packages / "bin")
     for origin in packages.glob("*.dist-info/direct_url.json"):  # It names the temporary directory.
@@ -96,12 +140,13 @@ def add_system_files(root: Path, release: str) -> None:
     write(root / "usr/share/fish/vendor_completions.d/nova0.fish", completion.FISH.lstrip())
     write(root / "usr/share/man/man1/nova0.1.gz", gzip.compress(man_page(manual.page()).encode(), mtime=0))
     write(root / "usr/share/doc/nova0/copyright", (REPO / "conf/debian/copyright").read_text())
+    write(root / "usr/share/doc/nova0/CHANGELOG.md", (REPO / "CHANGELOG.md").read_bytes())
     write(root / "usr/share/doc/nova0/nova0.conf.sample", (REPO / "conf/nova0.conf.sample").read_text())
 
 
-def add_control_files(root: Path, release: str, arch: str) -> str:
-    """Fill the directory DEBIAN from conf/debian, and return the package's version."""
-    version, minor = f"{__version__.replace('.dev', '~dev')}+deb{release}", RELEASES[release][0]
+def add_control_files(root: Path, release: str, arch: str) -> None:
+    """Fill the directory DEBIAN from conf/debian."""
+    version, minor = package_version(release), RELEASES[release][0]
     control = (
         (REPO / "conf/debian/control")
         .read_text()
@@ -119,7 +164,6 @@ def add_control_files(root: Path, release: str, arch: str) -> str:
     write(root / "DEBIAN/conffiles", conffiles)
     for script in ("postinst", "prerm", "postrm"):
         write(root / "DEBIAN" / script, (REPO / "conf/debian" / script).read_text(), 0o755)
-    return version
 
 
 def man_page(markdown: str) -> str:
@@ -156,5 +200,5 @@ def run(*command: str) -> None:
 if __name__ == "__main__":
     try:
         main()
-    except (CannotBuild, subprocess.CalledProcessError) as error:
+    except (CannotBuild, repository.RepositoryError, subprocess.CalledProcessError) as error:
         sys.exit(f"package: {error}")
