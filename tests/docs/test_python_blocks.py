@@ -28,7 +28,7 @@ def run_examples(page, directory):
 
 
 def test_the_examples_of_the_testing_guide_pass(tmp_path):
-    assert "1 passed" in run_examples("docs/how-to/testing.md", tmp_path)
+    assert "2 passed" in run_examples("docs/how-to/testing.md", tmp_path)
 
 
 def test_the_examples_of_the_testing_tutorial_pass(tmp_path):
