@@ -55,3 +55,5 @@ def loaded(archive: Path) -> Iterator[Callable[..., str]]:
                 yield podman
             finally:
                 podman("rm", "--all", "--force", "--time=0")
+                # Under gevent, Python's own removal would leave a descriptor open for each directory of the image.
+                subprocess.run(["rm", "-rf", "--one-file-system", f"{directory}/root"], check=True)

@@ -21,9 +21,9 @@ NAME, PORT, USER_ID = "localhost/nova0-test", 8774, 10001
 PYTHON = "/usr/lib/nova0/bin/python"
 # The cloud answers once it is ready. The header spares the request the faults that a test has queued.
 HEALTH_CHECK = (
-    f"import http.client as h; c = h.HTTPConnection('127.0.0.1', {PORT}); "
+    f"import http.client as h, sys; sys.tracebacklimit = 0; c = h.HTTPConnection('127.0.0.1', {PORT}); "
     "c.request('GET', '/identity/v3', headers={'X-Nova0-Fault': 'slow=0'}); "
-    "raise SystemExit(c.getresponse().status != 200)"
+    "sys.exit(c.getresponse().status != 200)"
 )
 SECOND = 10**9
 SETTINGS = {
