@@ -20,6 +20,8 @@ from nova0.system import free_range
 IMAGE, NETWORK, KEY = "tiny", "private", "nova0"
 EXTERNAL_CIDR = "203.0.113.0/24"  # This range is reserved for documentation (RFC 5737).
 SEEDED = "nova0_seeded"  # property of images that `up` made
+# This attribute of a user differs from `default_project_id`, which would also change the scope of API clients' tokens.
+WEB_UI_PROJECT = "nova0:web_ui_project_id"
 WITHOUT_TINY = (
     "To add an image, run `nova0 image add alpine` or `nova0 image add FILE`. To use tiny, run `nova0 image build "
     "tiny` later, or build it on a Debian machine with `--output DIR` and add it here with `--from DIR`"
@@ -146,6 +148,17 @@ def keypair(demo: Cloud, public_key: str) -> bool:
         demo.delete("compute", f"/os-keypairs/{KEY}")
     demo.post("compute", "/os-keypairs", {"keypair": {"name": KEY, "public_key": public_key, "type": "ssh"}})
     return True
+
+
+def owner(admin: Cloud, project_id: str, public_key: str) -> None:
+    """Give the user `admin` the key pair `nova0`, and make the web UI open this project for that user.
+
+    A project that was already chosen is kept, and so is a key pair that `admin` uploaded as `nova0`.
+    """
+    path = f"/users/{admin.user_id}"
+    if WEB_UI_PROJECT not in admin.get("identity", path)["user"]:
+        admin.ask("PATCH", "identity", path, json={"user": {WEB_UI_PROJECT: project_id}})
+    keypair(admin, public_key)
 
 
 def rules(demo: Cloud) -> None:

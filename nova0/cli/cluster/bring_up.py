@@ -265,10 +265,16 @@ def _seed(role: Role, state_path: Path, demo: Cloud, admin: Cloud, progress: Pro
     person = caller()
     progress.stage("SSH key and network")
     key_file = ssh_key.path_of(person, state_path)
-    if not seed.keypair(demo, ssh_key.ensure(key_file, person, state_path)):
+    public_key = ssh_key.ensure(key_file, person, state_path)
+    if not seed.keypair(demo, public_key):
         progress.end()
         own = f"nova0: a different key pair named `{seed.KEY}` already exists, so {key_file} was not imported"
         print(own, file=sys.stderr)
+    try:
+        seed.owner(admin, demo.project_id, public_key)
+    except Failure as failure:
+        progress.end()
+        print(f"nova0: the user admin did not get its SSH key or start project: {failure.message}", file=sys.stderr)
     if not role.seeded:
         seed.network(demo)
         seed.rules(demo)

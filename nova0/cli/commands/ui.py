@@ -1,13 +1,15 @@
 """Print the web UI's URL and sign-in details.
 
-The user comes from the clouds.yaml entry named by $OS_CLOUD, and defaults to demo. If the cloud signs its own
-certificate, the command also prints the fingerprint to compare with the one in the browser's warning. With sudo on
-the controller, it also prints the URLs that have a certificate from `nova0 tls acme`.
+The user comes from the clouds.yaml entry named by $OS_CLOUD, and defaults to demo. The cloud's owner should use
+--admin: that user also manages hosts, alerts and restores, and starts in the project demo with the same SSH key.
+
+If the cloud signs its own certificate, the command also prints the fingerprint to compare with the one in the
+browser's warning. With sudo on the controller, it also prints the URLs that have a certificate from `nova0 tls acme`.
 
 Example:
-    $ nova0 ui
+    $ nova0 ui --admin
     http://127.0.0.1:8774/
-    user: demo (`nova0 ui --password` prints the password)
+    user: admin (`nova0 ui --admin --password` prints the password)
     from another machine: ssh -L 8774:127.0.0.1:8774 lab1, then open the same URL
 """
 
@@ -27,6 +29,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> Result:
     import socket
+    import sys
     from urllib.parse import urlsplit
 
     from nova0.cli.cloud.cloud import LOGIN_KEY, Cloud
@@ -60,6 +63,10 @@ def run(args: argparse.Namespace) -> Result:
         if parts.hostname == "127.0.0.1":
             forwarded = f"{parts.port}:127.0.0.1:{parts.port}"
             print(f"from another machine: ssh -L {forwarded} {socket.gethostname()}, then open the same URL")
+        # Scripts search the output of --password for that word, so they do not get another line that contains it.
+        if cloud.user_name == "demo" and (sys.stdout.isatty() or not args.password):
+            command = f"nova0 {args.command} --admin --password"
+            print(f"to manage hosts, alerts and restores too, sign in as admin: `{command}`")
 
     return Result(facts, print_text)
 

@@ -130,7 +130,14 @@ export async function ownProjects(token) {
   return (await (await send("GET", "identity/v3/auth/projects", { token })).json()).projects;
 }
 
-/** Into the user's default project, else the first. Throws ApiError; with a receipt where a passcode is missing. */
+/** Returns the ID of the project that `nova0 up` has chosen for an administrator, if the user still has a role in it. */
+async function startProjectId({ token, user, roles }) {
+  if (!roles.includes("admin")) return undefined;
+  const id = (await (await send("GET", `identity/v3/users/${user.id}`, { token })).json()).user["nova0:web_ui_project_id"];
+  return id && (await ownProjects(token)).find((one) => one.id === id && one.enabled)?.id;
+}
+
+/** Signs in with a password. Throws ApiError; with a receipt where a passcode is missing. */
 export async function signIn({ name, domain, password, passcode }) {
   const user = { name, domain: domain ? { name: domain } : { id: "default" } };
   const credentials = { methods: ["password"], password: { user: { ...user, password } } };
@@ -138,11 +145,11 @@ export async function signIn({ name, domain, password, passcode }) {
   await startSession(await newToken(credentials));
 }
 
-/** Signs in with the result of `tokenOf`, which may be unscoped. */
+/** Signs in with the result of `tokenOf`, which may be unscoped. It opens the start project, the default one or the first. */
 export async function startSession(first) {
-  const project = first.project ?? (await ownProjects(first.token))[0];
-  if (!project) throw new ApiError(403, t("You are not a member of any project. Ask an administrator to add you."));
-  session.set({ ...(first.project ? first : await rescoped(first.token, project.id)), earlier: [first.token] });
+  const id = (await startProjectId(first)) || (first.project ?? (await ownProjects(first.token))[0])?.id;
+  if (!id) throw new ApiError(403, t("You are not a member of any project. Ask an administrator to add you."));
+  session.set({ ...(id === first.project?.id ? first : await rescoped(first.token, id)), earlier: [first.token] });
 }
 
 export async function switchProject(id) {

@@ -5,7 +5,7 @@ import { Icon } from "./icons.js";
 import { t } from "./language.js";
 import { html, stored, useEffect, useLayoutEffect, useRef, useState } from "./view.js";
 
-/** `same`: {openstack, nova0, python}, lists of lines that do what the screen does. */
+/** `same`: {openstack, nova0, python}, lists of lines that do what the screen does, and optionally their `cloud`. */
 export function Screen({ title, about, beside, actions, same, children }) {
   useEffect(() => {
     document.title = `${title} · nova0`;
@@ -16,8 +16,7 @@ export function Screen({ title, about, beside, actions, same, children }) {
 
 const sameIsOpen = stored("localStorage", "same", false);
 
-function Same({ openstack, nova0, python }) {
-  const cloud = may("admin") ? "nova0-admin" : "nova0";
+function Same({ openstack, nova0, python, cloud = may("admin") ? "nova0-admin" : "nova0" }) {
   const ways = [
     ["openstack", openstack, [`export OS_CLOUD=${cloud}`]],
     ["nova0", nova0, [`export OS_CLOUD=${cloud}`]],

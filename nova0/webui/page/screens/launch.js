@@ -105,7 +105,7 @@ function Key({ data, values: { key }, choose }) {
       <${Field} label=${t("Key")} value=${key} optional options=${[...data.keys.map((one) => [one, one]), ["", t("None")]]} onChange=${(event) => choose({ key: event.target.value })} />
       <div class="buttons"><button type="button" onClick=${() => importKey((name) => choose({ key: name }))}>${t("Import a public key")}</button></div>
     </div>
-    ${!key && html`<small>${t("Without a key, you can log in only at the console.")}</small>`}
+    ${!key && html`<small>${t("Most images have no password, so you cannot log in without a key, even at the console. User data can set a password.")}</small>`}
   <//>`;
 }
 

@@ -48,8 +48,8 @@ export function SignIn({ children }) {
     </form>
     <details>
       <summary>${t("Signing in for the first time?")}</summary>
-      <p>${t("A new cloud has the users demo and admin. To see their passwords, run these commands on the controller:")}</p>
-      <pre tabindex="0">${"nova0 ui --password\nnova0 ui --password --admin"}</pre>
+      <p>${t("If you own this cloud, sign in as admin. To see the password, run this command on the controller:")}</p>
+      <pre tabindex="0">nova0 ui --admin --password</pre>
       <p>${t("If you are a student, ask your teacher for your password.")}</p>
     </details>
     ${location.protocol === "https:" && html`<details>

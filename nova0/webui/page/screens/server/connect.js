@@ -90,7 +90,7 @@ export function Connect({ server, image }) {
     const login = isOci(server) ? html`<${Copyable} text=${`nova0 exec ${quoted(server.name)} -- COMMAND`} />
       <small>${t("The Shell tab opens a shell in the container, and the Output tab shows what its program prints.")}</small>`
       : html`${(addresses.length > 0 || serverMode(server) === CONTAINER) && html`<${Copyable} text=${ssh || `nova0 shell ${quoted(server.name)}`} />`}
-      ${!server.key_name && serverMode(server) !== CONTAINER && html`<small>${t("The server has no SSH key. Use a console to log in.")}</small>`}`;
+      ${!server.key_name && serverMode(server) !== CONTAINER && html`<small>${t("The server has no SSH key. A console login needs a password, which most images do not have.")}</small>`}`;
     return html`${login}
       <ul class="lines ruled labelled">
         ${!isOci(server) && html`<li><span class="muted">${t("User")}</span><code>${user}</code></li>`}
