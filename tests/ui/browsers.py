@@ -89,9 +89,12 @@ class Tab:
         self.url = url
         self.context = browser.new_context(**{"viewport": {"width": 1280, "height": 800}, "locale": "en-GB"} | options)
         self.context.set_default_timeout(WAIT_MS)
+        self.faults: list[str] = []
+        self.open_page()
+
+    def open_page(self) -> None:
         self.page: Page = self.context.new_page()
         self.main, self.dialog = self.page.locator("main"), self.page.locator("dialog")
-        self.faults: list[str] = []
         self.page.on("pageerror", lambda error: self.faults.append(f"{error}\n{error.stack}"))
         self.page.on("dialog", lambda dialog: dialog.accept())
         self.page.on("console", self._note)

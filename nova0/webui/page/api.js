@@ -1,5 +1,5 @@
 // The cloud's APIs, as any client asks them, and who is signed in.
-// The token travels in a header and lives in this tab alone: there is no cookie that another site could make use of.
+// The token travels in a header and is kept in session storage: there is no cookie that another site could make use of.
 import { t } from "./language.js";
 import { Shared, stored } from "./view.js";
 
@@ -149,13 +149,13 @@ export async function signIn({ name, domain, password, passcode }) {
 export async function startSession(first) {
   const id = (await startProjectId(first)) || (first.project ?? (await ownProjects(first.token))[0])?.id;
   if (!id) throw new ApiError(403, t("You are not a member of any project. Ask an administrator to add you."));
-  session.set({ ...(id === first.project?.id ? first : await rescoped(first.token, id)), earlier: [first.token] });
+  const next = id === first.project?.id ? first : await rescoped(first.token, id);
+  remember([first.token]);
+  enter(next);
 }
 
 export async function switchProject(id) {
-  const next = await rescoped(session.value.token, id);
-  const { token, earlier } = session.value;
-  session.set({ ...next, earlier: [...earlier, token] });
+  enter(await rescoped(session.value.token, id));
 }
 
 /** A token has the roles that its user has now, which may be others than at the sign-in. */
@@ -166,13 +166,43 @@ export async function readRoles() {
   if (asked === session.value && String(roles.toSorted()) !== String(asked.roles.toSorted())) session.set({ ...asked, roles });
 }
 
-/** Takes back every token that this tab was given. */
+/** Signs out every tab, and revokes every token that one of them was given. */
 export async function signOut() {
-  const { token, earlier } = session.value;
+  const tokens = new Set([session.value.token, ...issued.value]);
   session.set(null);
-  for (const one of new Set([token, ...earlier])) {
+  tabs.postMessage({ kind: "sign-out" });
+  for (const one of tokens) {
     await send("DELETE", "identity/v3/auth/tokens", { token: one, headers: { "X-Subject-Token": one } }).catch((error) => {
       if (![401, 404].includes(error.status)) throw error;
     });
   }
 }
+
+// The tabs of a browser share a sign-in through messages. Each tab has its own session, and so its own project.
+const OTHER_PROJECT_DELAY_MS = 150; // A tab that shows the wanted project answers first.
+const tabs = new BroadcastChannel(`nova0:${location.pathname}`);
+const issued = stored("sessionStorage", "issued", session.value?.earlier ?? []); // Earlier releases kept them in the session.
+const lastProject = stored("localStorage", "project", null);
+const remember = (tokens) => issued.set([...new Set([...issued.value, ...tokens])]);
+const announce = () => session.value && tabs.postMessage({ kind: "session", session: session.value, tokens: issued.value });
+const noteProject = () => session.value && lastProject.set(session.value.project.id);
+
+function enter(next) {
+  remember([next.token]);
+  session.set(next);
+  noteProject();
+  announce();
+}
+
+tabs.onmessage = ({ data }) => {
+  if (data.kind === "request" && data.project === session.value?.project.id) announce();
+  else if (data.kind === "request") setTimeout(announce, OTHER_PROJECT_DELAY_MS);
+  else if (data.kind === "sign-out") session.set(null);
+  else {
+    remember(data.tokens);
+    if (!session.value) session.set(data.session);
+  }
+};
+session.listen((now) => now || issued.set([]));
+addEventListener("focus", noteProject);
+if (!session.value && !location.hash.startsWith("#sso=")) tabs.postMessage({ kind: "request", project: lastProject.value });
