@@ -70,7 +70,8 @@ def _change_password(request: Request, server_id: str) -> OperationRow:
 
 def _resize(request: Request, server_id: str) -> OperationRow:
     flavor_id = str(request.body["flavorRef"]).rsplit("/", 1)[-1]
-    return server_actions.resize(request, server_id, flavor_id, disk_config=request.body.get("OS-DCF:diskConfig"))
+    disk_config, confirm = request.body.get("OS-DCF:diskConfig"), request.body.get("nova0:confirm", False)
+    return server_actions.resize(request, server_id, flavor_id, disk_config=disk_config, confirm=confirm)
 
 
 def _migrate(request: Request, server_id: str) -> OperationRow:

@@ -42,5 +42,8 @@ UNSHELVE = {
 BACKUP = v.obj(_BACKUP_FIELDS, ["name", "backup_type", "rotation"])
 CHANGE_PASSWORD = v.obj({"adminPass": v.secret(v.NAME)}, ["adminPass"])
 MIGRATE = {"2.1": v.or_null(v.obj({})), "2.56": v.or_null(v.obj({"host": v.or_null(v.NAME)}))}
-RESIZE = v.obj({"flavorRef": server.FLAVOR_REF, "OS-DCF:diskConfig": server.DISK_CONFIG}, ["flavorRef"])
+RESIZE = v.obj(
+    {"flavorRef": server.FLAVOR_REF, "OS-DCF:diskConfig": server.DISK_CONFIG, "nova0:confirm": {"type": "boolean"}},
+    ["flavorRef"],
+)
 SNAPSHOT = v.obj({"name": v.TITLE, "metadata": server.METADATA}, ["name"])

@@ -72,6 +72,38 @@ function rename([server]) {
   });
 }
 
+function editDescription([server]) {
+  ask({
+    title: t("Edit the description"),
+    fields: [{ name: "description", label: t("Description"), initial: server.description, maxlength: 255, optional: true }],
+    confirm: t("Save"),
+    run: ({ description }) => compute.put(`/servers/${server.id}`, { server: { description: description || null } }),
+  });
+}
+
+function editTags([server]) {
+  const asStored = (tag) => server.tags.find((one) => one.trim() === tag) ?? tag; // Another client may have kept the spaces around a tag.
+  ask({
+    title: t("Edit the tags"),
+    fields: [{ name: "tags", label: t("Tags"), initial: server.tags.join(", "), optional: true, hint: t("Separate tags with commas. A backup plan can select servers by a tag.") }],
+    confirm: t("Save"),
+    run({ tags }) {
+      const wanted = [...new Set(tags.split(",").map((one) => one.trim()).filter(Boolean))];
+      if (wanted.some((one) => one.includes("/") || [...one].length > 60)) throw new FieldError("tags", t("A tag can have up to 60 characters, and no slash."));
+      return compute.put(`/servers/${server.id}/tags`, { tags: wanted.map(asStored) });
+    },
+  });
+}
+
+function lock([server]) {
+  ask({
+    title: t("Lock"),
+    text: t("Until {name} is unlocked, only an administrator can stop, change or delete it.", server),
+    fields: [{ name: "locked_reason", label: t("Reason"), maxlength: 255, optional: true }],
+    run: (values) => act(server, "lock", values.locked_reason ? values : null),
+  });
+}
+
 async function changeReplication([server]) {
   const replicated = !isReplicated(server);
   if (replicated && !(await hasReplicatedStorage())) throw new Error(t("This cloud has no replicated storage. An administrator can enable the Ceph add-on."));
@@ -147,11 +179,12 @@ async function resize([server]) {
     fields: [
       { name: "flavorRef", label: t("Size"), options: [["", t("Custom size below")], ...options], optional: true },
       ...sizeFields({ vcpus, ram, disk }, { disk }),
+      { name: "confirm", label: t("Confirm at once"), type: "checkbox", hint: t("The old disk is deleted as soon as the resize succeeds, so you cannot revert.") },
     ],
-    async run({ flavorRef, ...size }) {
+    async run({ flavorRef, confirm, ...size }) {
       const isChanged = Object.entries(size).some(([name, value]) => Number(value) !== server.flavor[name]);
       if (isChanged === Boolean(flavorRef)) throw new FieldError("flavorRef", t("Either choose a flavor or change the values below."));
-      await act(server, "resize", { flavorRef: flavorRef || (await flavorOfSize(size)).id });
+      await act(server, "resize", { flavorRef: flavorRef || (await flavorOfSize(size)).id, ...(confirm && { "nova0:confirm": true }) });
     },
   });
 }
@@ -240,9 +273,11 @@ function operations() {
     { label: t("Set a password"), needs: "set_password", states: "ACTIVE", when: (one) => !isOci(one), run: setPassword },
     may("admin") && { label: t("Migrate"), states: "ACTIVE PAUSED SHUTOFF", when: (one) => movesLive(one) || (one.status !== "PAUSED" && supports(one, "cold_migration")), run: move },
     { label: t("Rename"), during: true, run: rename },
+    { label: t("Edit the description"), during: true, run: editDescription },
+    { label: t("Edit the tags"), states: whole, during: true, run: editTags },
     { label: t("Start order"), states: whole, run: setStartOrder },
     { label: t("Set the expiry"), states: whole, run: setExpiry },
-    { label: t("Lock"), during: true, when: (one) => !one.locked, run: plain("lock") },
+    { label: t("Lock"), during: true, when: (one) => !one.locked, run: lock },
     { label: t("Unlock"), during: true, when: (one) => one.locked, run: plain("unlock") },
     { label: t("Delete"), during: true, bulk: true, tone: "destructive", run: remove },
   ].filter((one) => one && may("member"));
