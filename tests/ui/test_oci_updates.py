@@ -7,6 +7,7 @@ from playwright.sync_api import expect
 
 from tests import oci
 from tests.ui.browsers import Tab, chromium
+from tests.ui.test_real_guest import at_prompt, open_console
 from tests.vm.application_lab import CRASH, application_lab
 from tests.vm.conftest import capability_cache, switch, tiny_image  # noqa: F401 - fixtures
 
@@ -28,6 +29,32 @@ def tab(lab, tmp_path):
         opened = Tab(browser, facts["url"], ignore_https_errors=True)
         yield opened.sign_in(facts["user"], facts["password"])
         opened.close()
+
+
+def test_the_shell_has_the_size_of_the_window_and_not_the_programs_output(lab, tab):
+    lab.push()
+    lab.do("image", "add", lab.app)
+    tab.go(f"servers/{lab.json('launch', lab.app, 'web')['id']}/log")
+    expect(tab.main.locator(".log")).to_contain_text("serves")
+    rows = tab.main.locator(".xterm-rows")
+
+    def check_shell():
+        open_console(tab, "Shell")
+        at_prompt(tab, "#", "echo $((6*7)) $(stty size) size")
+        expect(rows).to_contain_text(re.compile(rf"42 {rows.locator('> div').count()} 1\d\d size"))
+        expect(rows).not_to_contain_text("serves")
+
+    check_shell()
+    expect(rows).not_to_contain_text("stty rows")
+
+    # A cell offers only the serial console, so this makes the web UI treat the server as one of a cell.
+    cells = {"cells": [{"name": "nova", "state": "up", "sites": []}]}
+    tab.page.route("**/nova0/v1/cells*", lambda route: route.fulfill(json=cells))
+    tab.main.get_by_role("link", name="Output").click()
+    tab.page.reload()
+    expect(tab.main).to_contain_text("in the region nova")
+    check_shell()
+    expect(rows).to_contain_text("stty rows")
 
 
 def test_an_application_is_configured_updated_and_rolled_back(lab, tab):

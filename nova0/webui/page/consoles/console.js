@@ -21,7 +21,9 @@ async function socketAddress(server, kind) {
   return address("nova0/v1/console/websocket", { token }).href.replace(/^http/, "ws");
 }
 
-export function Console({ server, kind }) {
+export function Console({ server, kind: tab, cell }) {
+  // An OCI container's serial console is a shell too, but it has no window size. Only a cell offers nothing else.
+  const kind = isOci(server) && !cell ? "shell" : tab;
   const [frame, display, opened, failures] = [useRef(), useRef(), useRef(), useRef(0)];
   const [round, setRound] = useState(0);
   const [{ phase, why }, setState] = useState({ phase: "connecting" });
@@ -54,7 +56,7 @@ export function Console({ server, kind }) {
       opened.current?.close();
       opened.current = null;
     };
-  }, [runs, round]);
+  }, [runs, round, kind]);
   if (!runs) return html`<${Empty} icon="terminal" title=${t("The console opens when the server is running.")} />`;
 
   const isOpen = phase === "connected";
@@ -94,7 +96,7 @@ export function Console({ server, kind }) {
         <button onClick=${then(() => (document.fullscreenElement ? document.exitFullscreen() : frame.current.requestFullscreen()))}>${t("Full screen")}</button>
       </div>
     </div>
-    <div class="display" ref=${display} role="application" aria-label=${{ screen: t("VNC console"), serial: t("Serial console"), shell: t("Shell") }[kind]} onKeyDownCapture=${leave}></div>
+    <div class="display" ref=${display} role="application" aria-label=${{ screen: t("VNC console"), serial: t("Serial console"), shell: t("Shell") }[isOci(server) ? "shell" : kind]} onKeyDownCapture=${leave}></div>
     <small>${kind === "serial" && t("If the screen is empty, press Enter.")} ${!isOci(server) && supports(server, "set_password") && t("Most images have no password. To set one for root, choose More → Set a password.")}</small>
   </div>`;
 }

@@ -1,7 +1,8 @@
-// A server's serial console or a shell in a system container, by xterm.js.
+// A server's serial console or a shell in a container, by xterm.js.
 import { compute } from "../api.js";
 import { t } from "../language.js";
 import { sleep } from "../live.js";
+import { isOci } from "../screens/server/drivers.js";
 import { shellSession } from "./shell.js";
 import { FitAddon } from "../vendor/xterm/addon-fit.mjs";
 import { Terminal } from "../vendor/xterm/xterm.mjs";
@@ -50,10 +51,11 @@ function openWithoutStyleElements(terminal, element) {
 
 /** Gives `open(element)`, which returns {focus, type, typeSize, close}. */
 export async function prepare({ url, server, connected, ended, isShell }) {
-  const log = isShell ? Promise.resolve({ output: "" }) : compute.post(`/servers/${server.id}/action`, { "os-getConsoleOutput": { length: PAST_LINES } });
+  const isNewShell = isShell || isOci(server);
+  const log = isNewShell ? Promise.resolve({ output: "" }) : compute.post(`/servers/${server.id}/action`, { "os-getConsoleOutput": { length: PAST_LINES } });
   const [past] = await Promise.all([log.then(({ output }) => output, (error) => `${error.message}\n`), (styles ??= loadStyles())]);
   return (element) => {
-    Terminal.strings.promptLabel = isShell ? t("Shell") : t("Serial console");
+    Terminal.strings.promptLabel = isNewShell ? t("Shell") : t("Serial console");
     const terminal = new Terminal({
       fontFamily: "ui-monospace, monospace",
       scrollback: 5000,
@@ -66,10 +68,11 @@ export async function prepare({ url, server, connected, ended, isShell }) {
     const sheets = openWithoutStyleElements(terminal, element);
     const sized = new ResizeObserver(() => fit.fit());
     sized.observe(element);
+    fit.fit();
 
     const socket = new WebSocket(url, ["binary"]);
     const send = (data) => socket.readyState === WebSocket.OPEN && socket.send(data);
-    const shell = isShell ? shellSession(terminal, send) : null;
+    const shell = isShell ? shellSession(terminal, send, isOci(server)) : null;
     const write = shell?.write ?? send;
     const encoder = new TextEncoder();
     let undrawn = 0;
@@ -82,7 +85,8 @@ export async function prepare({ url, server, connected, ended, isShell }) {
     draw(encoder.encode(past.replace(/\r?\n/g, "\r\n")), () => terminal.onData((text) => write(encoder.encode(text))));
     socket.binaryType = "arraybuffer";
     socket.onopen = () => {
-      shell?.start();
+      if (shell) shell.start();
+      else if (isNewShell) typeSize();
       connected();
     };
     socket.onclose = (event) => (shell?.hasExited ? ended("", true) : ended(event.reason));
@@ -102,10 +106,12 @@ export async function prepare({ url, server, connected, ended, isShell }) {
       }
     }
 
+    const typeSize = () => type(`stty rows ${terminal.rows} cols ${terminal.cols}\n`);
+
     return {
       type,
       focus: () => terminal.focus(),
-      typeSize: () => type(`stty rows ${terminal.rows} cols ${terminal.cols}\n`),
+      typeSize,
       close() {
         socket.onmessage = null;
         socket.close();

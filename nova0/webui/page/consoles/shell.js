@@ -3,8 +3,8 @@ const [INPUT, START, RESIZE, EXIT] = [0, 3, 4, 5];
 const HEADER_BYTES = 5;
 const MAX_INPUT_BYTES = 65536;
 
-/** Returns a login shell of root for a terminal. `read` takes bytes of the socket, and returns the output in them. */
-export function shellSession(terminal, send) {
+/** Returns a login shell of root for a terminal, or the shell of an OCI container's user. `read` takes bytes of the socket, and returns the output in them. */
+export function shellSession(terminal, send, isOci) {
   let pending = new Uint8Array();
   function frame(channel, data) {
     const bytes = new Uint8Array(HEADER_BYTES + data.length);
@@ -17,7 +17,8 @@ export function shellSession(terminal, send) {
   return {
     hasExited: false,
     start() {
-      frame(START, new TextEncoder().encode(JSON.stringify({ command: [""], terminal: true, login: { user: "root" } })));
+      const program = isOci ? { command: ["/bin/sh"] } : { command: [""], login: { user: "root" } };
+      frame(START, new TextEncoder().encode(JSON.stringify({ ...program, terminal: true })));
       resize(terminal);
       terminal.onResize(resize);
     },
