@@ -14,6 +14,7 @@ const LABELS = {
   reset: (name) => t("Reset {name}", { name }),
   "copy-server": (name) => t("Copying {name}", { name }),
   "update-application": (name) => t("Updating {name}", { name }),
+  "launch-class": (name) => t("Launching servers for {name}", { name }),
   "create-class": (name) => t("Creating {name}", { name }),
 };
 const labelOf = (operation) => LABELS[operation.kind](operation.subject);

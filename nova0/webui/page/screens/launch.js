@@ -10,10 +10,11 @@ import { Card, Empty, Facts, loaded, Meter, Screen } from "../widgets.js";
 import { importKey } from "./keys.js";
 import { imageOf } from "./launch/distributions.js";
 import { pasteDockerRun } from "./launch/docker_run.js";
+import { classChoices, LastLaunch } from "./launch/for_class.js";
 import { programFields, pullImage, volumePaths } from "./launch/oci.js";
 import { Profiles } from "./launch/profiles.js";
 import { optionFields } from "./launch/program_options.js";
-import { commands, CUSTOM, fits, isIso, launch, minDisk, NEW_VOLUME, previewUserData, readChoices, releaseOf, withDefaults } from "./launch/request.js";
+import { choicesForClass, classCommands, commands, CUSTOM, fits, isIso, launch, minDisk, NEW_VOLUME, previewUserData, readChoices, releaseOf, withDefaults } from "./launch/request.js";
 import { ifPullsAllowed } from "./registries.js";
 import { marked, MOUNT, sizeFields, startFields, versionOf } from "./server/choices.js";
 import { LanIsMissing } from "./server/connect.js";
@@ -31,12 +32,12 @@ function Tile({ type = "radio", mark, title, text, ...input }) {
 
 const Section = ({ title, children }) => html`<fieldset class="card"><legend>${title}</legend>${children}</fieldset>`;
 
-function Kind({ values: { kinds, kind, isSpare }, choose }) {
+function Kind({ data, values: { kinds, kind, isSpare }, choose }) {
   const texts = { [VM]: t("Runs its own kernel"), [CONTAINER]: t("Shares the host's kernel"), [OCI]: t("Runs one program from a Docker image"), [INSTANT]: t("Clones a booted virtual machine") };
   return kinds.length > 1 && html`<${Section} title=${t("Kind")}>
     <div class="tiles">${kinds.map((one) => html`<${Tile} key=${one} name="kind" value=${one} checked=${one === kind} title=${kindLabel(one)} text=${texts[one]}
       onChange=${() => choose({ kind: one, image: null })} />`)}</div>
-    ${kind === INSTANT && html`<${Field} name="spare" label=${t("Keep as a spare")} type="checkbox" checked=${isSpare} onChange=${(event) => choose({ isSpare: event.target.checked })}
+    ${kind === INSTANT && !data.className && html`<${Field} name="spare" label=${t("Keep as a spare")} type="checkbox" checked=${isSpare} onChange=${(event) => choose({ isSpare: event.target.checked })}
       hint=${t("A spare waits until you launch an instant server with the same image, size and network.")} />`}
   <//>`;
 }
@@ -156,7 +157,7 @@ function UserData(field) {
     ${warnings.map((text) => html`<p class="problem" role="status">${text}</p>`)}`;
 }
 
-function Options({ values, choose, errors }) {
+function Options({ data, values, choose, errors }) {
   const { kind, canBootFromVolume, needs, rootGib } = values;
   const bound = (name) => ({ name, errors, optional: true, value: values[name], onInput: (event) => choose({ [name]: event.target.value }) });
   function programOption(field) {
@@ -174,7 +175,7 @@ function Options({ values, choose, errors }) {
         onChange=${(event) => choose({ onVolume: event.target.checked })} hint=${t("The volume is kept when the server is deleted.")} />`}
       ${rootGib !== null && html`<${Field} name="rootGib" label=${t("Size (GiB)")} type="number" min=${Math.max(1, minDisk(needs))} value=${rootGib}
         onInput=${(event) => choose({ rootGib: event.target.value })} />`}
-      <${Field} name="count" label=${t("Count")} type="number" min="1" initial="1" errors=${errors} />
+      ${!data.className && html`<${Field} name="count" label=${t("Count")} type="number" min="1" initial="1" errors=${errors} />`}
       <${Field} ...${bound("hours")} label=${t("Expires after (hours)")} type="number" min="0.1" max="100000" step="any"
         hint=${t("An expired server is stopped, and deleted later.")} />
       ${startFields().map((one) => html`<${Field} ...${one} ...${bound(one.name)} />`)}
@@ -208,7 +209,8 @@ function Form({ data, values, chosen, choose }) {
     const isOnForm = () => route.value[0] === "launch";
     try {
       const ids = await holding(() => launch(data, values, form, setProgress));
-      if (isOnForm()) location.hash = ids.length > 1 ? "#/servers" : `#/servers/${ids[0]}/${isIso(image) ? "screen" : ""}`;
+      if (isOnForm() && data.className) scrollTo(0, 0); // The progress is above the form.
+      else if (isOnForm()) location.hash = ids.length > 1 ? "#/servers" : `#/servers/${ids[0]}/${isIso(image) ? "screen" : ""}`;
     } catch (error) {
       if (!isOnForm()) toast(`${name}: ${error.message}`, true);
       throw error;
@@ -217,14 +219,14 @@ function Form({ data, values, chosen, choose }) {
     }
   });
   const shared = { data, values, choose, errors };
-  const parts = [Kind, Images, Size, Network, !isSpare && kind !== OCI && Key, hasVolumes && Volumes, Shares, !isSpare && Options];
+  const parts = [Kind, Images, Size, !data.className && Network, !data.className && !isSpare && kind !== OCI && Key, hasVolumes && Volumes, Shares, !isSpare && Options];
   const facts = [
     [t("Kind"), isSpare ? t("Spare") : kindLabel(kind)],
     [t("Image"), release ? `${release.distribution.title} ${release.version}` : image && marked(image)],
     [t("Size"), flavorSize(size)],
     [t("Replicated"), values.replicated && t("Yes")],
     [t("Network"), lan ? t("LAN") : t("Private")],
-    [t("SSH key"), kind !== OCI && (key || t("None"))],
+    [t("SSH key"), kind !== OCI && (data.className ? t("Each student's own") : key || t("None"))],
     [t("Shares"), values.shares.map(nameOf).join(", ")],
     [t("Expires after (hours)"), values.hours],
     [t("Start order"), values.startOrder],
@@ -244,19 +246,36 @@ function Form({ data, values, chosen, choose }) {
   </form>`;
 }
 
-export default function Launch({ words: [imageId] }) {
+function Launch({ imageId, className }) {
   const state = useData(["images", "flavors", "networks", "keypairs", "volumes", "shares", "profiles"], () => readChoices(imageId));
   const all = servers.use().data ?? [];
-  const [chosen, setChosen] = useState({ image: imageId });
+  const [chosen, setChosen] = useState(classChoices.get(className) ?? { image: imageId });
+  if (className) classChoices.set(className, chosen);
   const choose = (changes) => setChosen((before) => ({ ...before, ...changes }));
   if (!may("member")) return html`<h1>${t("Launch a server")}</h1><p class="note">${t("You have read-only access to this project. Ask an administrator for the member role.")}</p>`;
-  return loaded(state, (data) => {
+  return loaded(state, (choices) => {
+    const data = className ? choicesForClass(choices, className) : choices;
     const values = withDefaults(data, chosen, all);
-    return html`<${Screen} title=${t("Launch a server")} same=${commands(values, data.images)}
-      actions=${runsOci() && html`<button onClick=${pasteDockerRun}>${t("Paste a docker run line")}</button>`}>
+    const screen = className ? {
+      title: t("Launch a server for each student of {name}", { name: className }),
+      about: t("Each project gets the server in its own network, with the student's SSH key. Projects that already have a server of this name are skipped, so you can repeat the launch."),
+      same: classCommands(values, data),
+    } : {
+      title: t("Launch a server"),
+      actions: runsOci() && html`<button onClick=${pasteDockerRun}>${t("Paste a docker run line")}</button>`,
+      same: commands(values, data.images),
+    };
+    return html`<${Screen} ...${screen}>
+      ${className && html`<${LastLaunch} name=${className} />`}
       ${data.images.length || data.distributions.length || runsOci()
         ? html`<${Form} data=${data} values=${values} choose=${choose} chosen=${chosen} />`
         : html`<${Empty} icon="images" title=${t("No images yet.")} action=${html`<a class="button" href="#/images">${t("Add an image")}</a>`} />`}
     <//>`;
   });
+}
+
+export default function LaunchScreen({ words: [first, name] }) {
+  if (first !== "class") return html`<${Launch} imageId=${first} />`;
+  if (!may("admin")) return html`<h1>nova0</h1><p class="problem" role="alert">${t("This page is for administrators.")}</p>`;
+  return html`<${Launch} key=${name} className=${name && decodeURIComponent(name)} />`;
 }

@@ -7,6 +7,7 @@ import { holding, servers, useData } from "../../live.js";
 import { buttonsColumn, Table } from "../../table.js";
 import { html } from "../../view.js";
 import { Card, download, Empty, loaded, Menu, Screen } from "../../widgets.js";
+import { classLaunchRoute, LAUNCH_CLASS, useClassLaunches } from "../launch/for_class.js";
 import { endOf, listSso, newPassword, PROVIDER, readAccounts, resetPassword, ssoPath, Standing, update } from "./accounts.js";
 import { askToDelete, Operations, startOperation, useOperations } from "../../workflows.js";
 
@@ -186,7 +187,7 @@ function groupStudents({ rule, projects }) {
     projects.filter((one) => one.id === id).map((one) => ({ ...one, name: user, default_project_id: id, [PROVIDER]: rule.provider })));
 }
 
-function Class({ members, owned }) {
+function Class({ members, owned, lastLaunch }) {
   const { rule } = members;
   const projectOf = (user) => members.projects.find((one) => one.id === user.default_project_id);
   const columns = [
@@ -205,7 +206,10 @@ function Class({ members, owned }) {
     members.projects.length > 0 && [t("Reset all"), () => reset(members.name, members.projects, { class: members.name }), "destructive"],
     [t("Delete"), () => remove(members), "destructive"],
   ];
-  return html`<${Card} title=${members.name} actions=${html`<${Menu} label=${t("Class actions")} items=${items.filter(Boolean)} />`}>
+  const actions = html`${members.projects.length > 0 && html`<a class="button" href=${classLaunchRoute(members.name)}>${t("Launch for each student")}</a>`}
+    <${Menu} label=${t("Class actions")} items=${items.filter(Boolean)} />`;
+  return html`<${Card} title=${members.name} actions=${actions}>
+    ${lastLaunch?.status === "failed" && html`<p class="problem"><a href=${classLaunchRoute(members.name)}>${lastLaunch.error}</a></p>`}
     ${rule && html`<p>${t("The group {group} of {provider} has {member_count} known members.", rule)}${" "}
       <${Standing} of=${{ enabled: true, [EXPIRES_AT]: rule.expires_at }} /></p>`}
     <${Table} compact label=${members.name} columns=${columns} rows=${[...members.users, ...groupStudents(members)]}
@@ -225,13 +229,14 @@ async function read() {
 export default function Classes() {
   const state = useData(["identity"], read);
   const owned = Map.groupBy(servers.use().data ?? [], (one) => one.tenant_id);
-  const running = useOperations("create-class", "reset", "purge");
+  const launches = useClassLaunches();
+  const running = useOperations("create-class", LAUNCH_CLASS, "reset", "purge");
   const actions = html`${state.data?.providers.length > 0 && html`<button onClick=${() => addFromGroup(state.data)}>${t("Create from a group")}</button>`}
     <button class="primary" onClick=${add}>${t("Create a class")}</button>`;
   return html`<${Screen} title=${t("Classes")} actions=${actions} same=${SAME}>
     <${Operations} of=${running} />
     ${loaded(state, ({ classes }) => classes.length
-      ? classes.map((one) => html`<${Class} key=${one.name} members=${one} owned=${owned} />`)
+      ? classes.map((one) => html`<${Class} key=${one.name} members=${one} owned=${owned} lastLaunch=${launches.find(({ subject }) => subject === one.name)} />`)
       : html`<${Empty} icon="classes" title=${t("No classes yet.")} text=${t("A class gives each student an account, a project and a quota, and can expire at the end of the term.")} />`)}
   <//>`;
 }

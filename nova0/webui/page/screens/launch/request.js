@@ -8,6 +8,7 @@ import { canRun, CONTAINER, hasHosts, imageKind, imageSupports, INSTANT, INSTANT
 import { featureOf, isFree, listShares, mayBeReadOnly } from "../shares.js";
 import { isShareable } from "../volumes.js";
 import { download, imageOf, listDistributions, shortName } from "./distributions.js";
+import { LAUNCH_CLASS } from "./for_class.js";
 import { ociSettings } from "./oci.js";
 import { changedSettings, launchOptions, NEW_OPTIONS } from "./program_options.js";
 
@@ -45,6 +46,9 @@ export async function readChoices(imageId) {
     canReplicate,
   };
 }
+
+/** Returns the choices that are the same for all students. Each server gets its student's network and SSH key. */
+export const choicesForClass = (data, className) => ({ ...data, className, lan: null, networks: [], keys: [], volumes: [], shares: [] });
 
 export const isIso = (image) => image?.disk_format === "iso";
 export const minDisk = (image) => Math.max(image.min_disk, isIso(image) ? 1 : Math.ceil((image.virtual_size ?? 0) / 1024 ** 3));
@@ -144,7 +148,7 @@ export function withDefaults(data, chosen, servers) {
     needs,
     flavor: isCustom ? null : flavor,
     size: isCustom ? { vcpus: chosen.vcpus ?? base.vcpus, ram: chosen.ram ?? base.ram, disk: chosen.disk ?? base.disk } : flavor,
-    name: chosen.name || freeName(release?.distribution.name ?? (image ? nameOf(image).split("/").at(kind === OCI ? -1 : 0) : ""), servers),
+    name: chosen.name || data.className || freeName(release?.distribution.name ?? (image ? nameOf(image).split("/").at(kind === OCI ? -1 : 0) : ""), servers),
     lan: chosen.lan ? data.lan : null,
     networkId: chosen.lan && data.lan?.dhcp ? data.lan.network_id : (chosen.network ?? (own.find((one) => one.name === "private") ?? own[0])?.id ?? "auto"),
     rootGib: onVolume ? (chosen.rootGib ?? Math.max(10, minDisk(needs))) : null,
@@ -168,9 +172,9 @@ function check({ lan, networkId, volumeIds }, count, userData) {
   if (lan?.free != null && lan.free < count) throw new Error(t("The LAN has too few free addresses. An administrator can extend its range."));
 }
 
-/** Creates the servers and returns their IDs. If one of them cannot get its LAN address, they are all deleted. */
+/** Creates the servers and returns their IDs. If one of them cannot get its LAN address, they are all deleted. For a class, it only starts the operation. */
 export async function launch(data, values, form, reportDownload) {
-  const { release, name, networkId, key, rootGib, lan, volumeIds } = values;
+  const { release, name, networkId, key, rootGib, volumeIds } = values;
   const settings = values.kind === OCI && (values.settings ?? { ...(await ociSettings(values, form.envFile)), ...changedSettings(values.program, NEW_OPTIONS) });
   const [count, userData] = [Number(form.count ?? 1), settings ? JSON.stringify(settings) : values.userData];
   check(values, count, new TextEncoder().encode(userData));
@@ -200,7 +204,14 @@ export async function launch(data, values, form, reportDownload) {
   if (form.hours) metadata[EXPIRES_AT] = expiry(new Date(Date.now() + form.hours * 3600e3));
   if (instantValue(values)) metadata[INSTANT_PROPERTY] = instantValue(values);
   if (values.replicated) metadata[REPLICATED_PROPERTY] = "true";
-  const hints = values.shares.length ? { share: values.shares.map(shareHint) } : undefined;
+  if (data.className) await nova0.post(`/operations/${LAUNCH_CLASS}`, { class: data.className, server });
+  const ids = data.className ? [] : await createServers(server, values, count);
+  if (prepared.warnings.length) toast(`${name}: ${prepared.warnings.join("\n")}`, true);
+  return ids;
+}
+
+async function createServers(server, { shares, lan }, count) {
+  const hints = shares.length ? { share: shares.map(shareHint) } : undefined;
   const created = await compute.post("/servers", { server, "os:scheduler_hints": hints });
   const ids = (count > 1 ? await compute.list("/servers", "servers", created) : [created.server]).map((one) => one.id);
   try {
@@ -209,7 +220,6 @@ export async function launch(data, values, form, reportDownload) {
     for (const id of ids) await compute.delete(`/servers/${id}`);
     throw error;
   }
-  if (prepared.warnings.length) toast(`${name}: ${prepared.warnings.join("\n")}`, true);
   return ids;
 }
 
@@ -233,6 +243,8 @@ export function extraOptions({ kind, hours, shares, replicated, startOrder, star
 export const optionWords = (options) =>
   Object.entries(options).flatMap(([name, value]) => [value].flat().map((one) => (one === true ? `--${name}` : `--${name}=${quoted(one)}`)));
 
+const sizeWords = (flavor, { vcpus, ram, disk }) => (flavor ? `--flavor ${quoted(flavor.id)}` : `--cpus ${Number(vcpus)} --memory ${Number(ram)}M --disk ${Number(disk)}G`);
+
 /** Returns the equivalent commands for the image, size, network and key. The nova0 command also has `extraOptions`. */
 export function commands(values, images) {
   const { image, release, flavor, size, name, networkId, key, rootGib, lan, kind, isSpare } = values;
@@ -242,12 +254,11 @@ export function commands(values, images) {
   const properties = { ...(instant && { [INSTANT_PROPERTY]: instant }), ...(values.replicated && { [REPLICATED_PROPERTY]: "true" }) };
   const [imageId, flavorId, isNamed] = [image?.id ?? (release ? shortName(release, images) : "IMAGE"), flavor?.id ?? "FLAVOR", isNetworkId(networkId)];
   const nic = isNamed ? `--network ${networkId}` : `--nic ${networkId}`;
-  const sized = flavor ? `--flavor ${quoted(flavorId)}` : `--cpus ${Number(size.vcpus)} --memory ${Number(size.ram)}M --disk ${Number(size.disk)}G`;
   const text = JSON.stringify;
   return {
     cloud: session.value?.project.name === "demo" ? "nova0" : undefined, // The entry nova0-admin would launch in the project admin.
     openstack: [`openstack server create --image ${imageId}${rootGib ? ` --boot-from-volume ${rootGib}` : ""} \\\n  --flavor ${quoted(flavorId)} ${nic}${Object.entries(properties).map((one) => ` --property ${one.join("=")}`).join("")}${key && ` --key-name ${quoted(key)}`} \\\n  ${quoted(name)}`],
-    nova0: rootGib ? ["# For nova0 launch, use a flavor with nova0:root_on_volume=true"] : [`nova0 launch ${sized} ${more}${instant === "true" ? " --instant" : ""}${lan ? " --lan" : ""} \\\n  ${networkId === "auto" ? "" : `--network ${networkId} \\\n  `}${imageId} ${quoted(name)}`],
+    nova0: rootGib ? ["# For nova0 launch, use a flavor with nova0:root_on_volume=true"] : [`nova0 launch ${sizeWords(flavor, size)} ${more}${instant === "true" ? " --instant" : ""}${lan ? " --lan" : ""} \\\n  ${networkId === "auto" ? "" : `--network ${networkId} \\\n  `}${imageId} ${quoted(name)}`],
     python: [
       "cloud.compute.create_server(",
       `    name=${text(name)}, flavor_id=${text(flavorId)},${key && ` key_name=${text(key)},`}`,
@@ -256,5 +267,15 @@ export function commands(values, images) {
       ...(Object.keys(properties).length ? [`    metadata=${text(properties)},`] : []),
       ")",
     ],
+  };
+}
+
+/** Returns the equivalent commands of a launch for a class, with the image and the size. */
+export function classCommands({ image, release, flavor, size, name }, { className, images }) {
+  const imageId = image?.id ?? (release ? shortName(release, images) : "IMAGE");
+  const body = { class: className, server: { name, imageRef: imageId, flavorRef: flavor?.id ?? "FLAVOR" } };
+  return {
+    nova0: [`nova0 class launch ${sizeWords(flavor, size)} ${quoted(className)} ${imageId} ${quoted(name)}`],
+    python: [`print(cloud.session.post(cloud.compute.get_endpoint().split("/v2")[0] + "/nova0/v1/operations/${LAUNCH_CLASS}", json=${JSON.stringify(body)}).json())`],
   };
 }
