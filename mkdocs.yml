@@ -36,7 +36,6 @@ nav:
       - how-to/servers.md
       - how-to/images.md
       - how-to/consoles.md
-      - how-to/logs.md
       - how-to/instant-servers.md
       - how-to/shares.md
       - how-to/pci-passthrough.md

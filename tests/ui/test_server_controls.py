@@ -34,6 +34,8 @@ def test_a_member_locks_tags_and_describes_a_server_and_a_reader_only_sees_it(cl
         expect(reader.card("Details")).to_contain_text(text)
     expect(reader.main.locator("> .heading button")).to_have_count(0)
 
+    tab.click("Delete")
+    expect(tab.page.get_by_text("Unlock db first.")).to_be_visible()
     tab.click("Unlock")
     expect(tab.card("Details")).not_to_contain_text("Locked")
     tab.do("Edit the description", {"description": ""})

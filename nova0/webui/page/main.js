@@ -7,6 +7,7 @@ import { connection, isAtWork, useData } from "./live.js";
 import { EmptyProject, enterProject } from "./screens/empty_project.js";
 import { SignIn } from "./screens/sign_in.js";
 import { html, isPhone, render, route, stored, useEffect, useErrorBoundary, useRef, useState } from "./view.js";
+import { isAdminScreen } from "./widgets.js";
 
 // The first word of the address, and the title in the menu. The module is screens/WORD.js, or screens/admin/WORD.js.
 const screens = () => ({
@@ -131,6 +132,7 @@ function Opened({ name, words }) {
   const [fault] = useErrorBoundary((error) => console.error(error));
   useEffect(() => {
     const isAdmins = Object.hasOwn(adminScreens(), name);
+    isAdminScreen.set(isAdmins || location.hash.startsWith("#/launch/class/"));
     if (!isAdmins && !Object.hasOwn(screens(), name)) setState({ problem: t("This page does not exist.") });
     else if (isAdmins && !may("admin")) setState({ problem: t("This page is for administrators.") });
     else {

@@ -1,11 +1,11 @@
 // The parts that screens are made of.
-import { may } from "./api.js";
+import { may, session } from "./api.js";
 import { toast } from "./dialog.js";
 import { Icon } from "./icons.js";
 import { t } from "./language.js";
-import { html, stored, useEffect, useLayoutEffect, useRef, useState } from "./view.js";
+import { html, Shared, stored, useEffect, useLayoutEffect, useRef, useState } from "./view.js";
 
-/** `same`: {openstack, nova0, python}, lists of lines that do what the screen does, and optionally their `cloud`. */
+/** `same`: {openstack, nova0, python}, lists of lines that do what the screen does. */
 export function Screen({ title, about, beside, actions, same, children }) {
   useEffect(() => {
     document.title = `${title} · nova0`;
@@ -16,7 +16,11 @@ export function Screen({ title, about, beside, actions, same, children }) {
 
 const sameIsOpen = stored("localStorage", "same", false);
 
-function Same({ openstack, nova0, python, cloud = may("admin") ? "nova0-admin" : "nova0" }) {
+export const isAdminScreen = new Shared(false);
+
+function Same({ openstack, nova0, python }) {
+  // The entry nova0-admin works in the project admin, so the owner's commands for the project demo need the other one.
+  const cloud = isAdminScreen.use() || (may("admin") && session.value.project.name !== "demo") ? "nova0-admin" : "nova0";
   const ways = [
     ["openstack", openstack, [`export OS_CLOUD=${cloud}`]],
     ["nova0", nova0, [`export OS_CLOUD=${cloud}`]],

@@ -1,5 +1,5 @@
 // Turns the user's choices into a server. The defaults are those of `nova0 launch`.
-import { compute, may, network, nova0, session, volume } from "../../api.js";
+import { compute, may, network, nova0, volume } from "../../api.js";
 import { FieldError, toast } from "../../dialog.js";
 import { base64, byName, EXPIRES_AT, expiry, nameOf, quoted } from "../../format.js";
 import { t } from "../../language.js";
@@ -256,7 +256,6 @@ export function commands(values, images) {
   const nic = isNamed ? `--network ${networkId}` : `--nic ${networkId}`;
   const text = JSON.stringify;
   return {
-    cloud: session.value?.project.name === "demo" ? "nova0" : undefined, // The entry nova0-admin would launch in the project admin.
     openstack: [`openstack server create --image ${imageId}${rootGib ? ` --boot-from-volume ${rootGib}` : ""} \\\n  --flavor ${quoted(flavorId)} ${nic}${Object.entries(properties).map((one) => ` --property ${one.join("=")}`).join("")}${key && ` --key-name ${quoted(key)}`} \\\n  ${quoted(name)}`],
     nova0: rootGib ? ["# For nova0 launch, use a flavor with nova0:root_on_volume=true"] : [`nova0 launch ${sizeWords(flavor, size)} ${more}${instant === "true" ? " --instant" : ""}${lan ? " --lan" : ""} \\\n  ${networkId === "auto" ? "" : `--network ${networkId} \\\n  `}${imageId} ${quoted(name)}`],
     python: [

@@ -35,6 +35,8 @@ function names(servers) {
 }
 
 function remove(servers) {
+  const locked = servers.filter((one) => one.locked); // The API lets an administrator delete them, and the owner is one.
+  if (locked.length) return toast(t("Unlock {names} first.", { names: names(locked) }), true);
   const count = servers.filter((one) => one.tenant_id !== session.value.project.id).length;
   const volumes = servers.flatMap((one) => one["os-extended-volumes:volumes_attached"]).filter((one) => one?.delete_on_termination).length;
   ask({
