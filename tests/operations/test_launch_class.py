@@ -65,7 +65,7 @@ def test_each_student_gets_one_server_despite_a_crash(world, number):
 
 def test_a_server_has_the_students_network_and_key_and_the_teachers_private_image_and_flavor(world):
     name, projects = new_class(world, {}, {})
-    [(user,)] = world.sql("SELECT id FROM user WHERE name = ?", f"{name}-0")
+    [(user,)] = world.sql('SELECT id FROM "user" WHERE name = ?', f"{name}-0")
     public = Ed25519PrivateKey.generate().public_key()
     text = public.public_bytes(serialization.Encoding.OpenSSH, serialization.PublicFormat.OpenSSH).decode()
     assert world.request(
