@@ -1,1 +1,1 @@
-"""Teaching mode: the path of a request through the cloud, with the time of each step (docs/how-to/troubleshooting.md)."""
+"""Records the path of a request through the cloud, with the time of each step (docs/how-to/troubleshooting.md)."""
