@@ -56,6 +56,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     from nova0.cli.classes import members
     from nova0.cli.cloud import workflows
+    from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.servers import application_settings, launching, profiles, servers
 
@@ -63,7 +64,7 @@ def run(args: argparse.Namespace) -> int:
     admin = members.administrator(args)
     members.Members.everybody(admin).of(args.class_name)  # A typo must be reported before a long download.
     if args.profile is not None:
-        profiles.apply(admin, args, launch.configure_server)
+        profiles.apply(Cloud.of(args), args, launch.configure_server)
     for option, reason in _REFUSED.items():
         if getattr(args, option):
             raise Failure(f"--{option} does not apply to a class: {reason}", code=2)

@@ -39,8 +39,10 @@ def run(args: argparse.Namespace) -> Result | int:
     from nova0.cli.failure import Failure
     from nova0.cli.servers import directory_copy, file_copy, secure_shell
 
-    target, local = file_copy.remote(args.destination), Path(args.destination)
-    if any(bool(file_copy.remote(one)) == bool(target) for one in args.source):
+    names_no_server = not any(map(file_copy.remote, [*args.source, args.destination]))
+    remote = partial(file_copy.remote, with_project=names_no_server)  # DIRECTORY/NAME:X is otherwise a local path.
+    target, local = remote(args.destination), Path(args.destination)
+    if any(bool(remote(one)) == bool(target) for one in args.source):
         raise Failure(
             "either all sources or the destination must have the form SERVER:PATH, as in `nova0 cp notes.txt web:`",
             code=2,
@@ -56,7 +58,7 @@ def run(args: argparse.Namespace) -> Result | int:
     errors: list[str] = []
 
     def copy(text: str) -> int:
-        if source := file_copy.remote(text):
+        if source := remote(text):
             if args.recursive and file_copy.is_directory(guest(source.server), source.path):
                 return directory_copy.download(guest(source.server), source.path, local, errors.append)
             return file_copy.download(guest(source.server), source.path, local)

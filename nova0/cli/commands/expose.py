@@ -133,7 +133,7 @@ def _lan(cloud: "Cloud", args: argparse.Namespace) -> Result:
         lan_name = details.lan_name(cloud, server["id"], waits=True)
         outcome = f"is on the LAN at {address}" + (f" as {lan_name}" if lan_name else "")
     else:
-        name = servers.typed(server["name"])
+        name = servers.typed_for(cloud, server)
         outcome = f"has an interface on the LAN. If `nova0 show {name}` shows no lease, run `nova0 restart {name}`"
     shown = {"id": server["id"], "name": server["name"], "lan_address": address, "lan_name": lan_name}
     return Result(shown, f"{server['name']} {outcome}")

@@ -31,7 +31,7 @@ def run(args: argparse.Namespace) -> Result:
     server = servers.find(cloud, args.server)
     image = nouns.IMAGE.find(cloud, args.image) if args.image else servers.image_of(cloud, server)
     following.run(cloud, args, server, "rescue", {"rescue_image_ref": image["id"]})
-    name = servers.typed(server["name"])
+    name = servers.typed_for(cloud, server)
     way_in = "vnc" if image.get("disk_format") == "iso" else "ssh"
     return following.result(
         cloud,

@@ -66,7 +66,6 @@ def run(args: argparse.Namespace) -> Result:
     if not server["image"] and (args.flavor or "disk" in given):
         details.warn_of_smaller_root(cloud, server["id"], flavor["id"])
     host_dependencies.warn(cloud, server["id"], is_moving=args.no_wait)
-    then = (
-        f": keep the change with `nova0 resize --confirm {servers.typed(server['name'])}`, or undo it with `--revert`"
-    )
+    name = servers.typed_for(cloud, server)
+    then = f": keep the change with `nova0 resize --confirm {name}`, or undo it with `--revert`"
     return following.result(cloud, args, server, "is resized" + ("" if args.confirm else then))

@@ -79,7 +79,7 @@ def run(args: argparse.Namespace) -> Result:
     removed = [one.rstrip("/") for one in args.unset_tmpfs or ()]
     if unknown := set(removed) - old.get("tmpfs", {}).keys():
         raise Failure(
-            f"{server['name']} has no tmpfs on {min(unknown)}: see `nova0 show {servers.typed(server['name'])}`"
+            f"{server['name']} has no tmpfs on {min(unknown)}: see `nova0 show {servers.typed_for(cloud, server)}`"
         )
     if (check := changes.get("health_check")) is not None and "Test" not in check:
         changes["health_check"] = _check_from_registry(cloud, server, old) | check
@@ -121,7 +121,7 @@ def _check_from_registry(cloud: "Cloud", server: dict[str, Any], application: di
         if latest.health_check and latest.health_check.get("Test", oci.NO_CHECK) != oci.NO_CHECK:
             if not latest.is_current:
                 raise Failure(
-                    f"the check of this version is unknown: run `nova0 update {servers.typed(server['name'])}` first"
+                    f"the check of this version is unknown: run `nova0 update {servers.typed_for(cloud, server)}` first"
                 )
             return latest.health_check
     raise Failure(f"the image of {server['name']} has no health check: give one with --health-cmd")

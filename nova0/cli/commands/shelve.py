@@ -26,5 +26,5 @@ def run(args: argparse.Namespace) -> Result:
     server = servers.find(cloud, args.server)
     following.run(cloud, args, server, "shelve")
     return following.result(
-        cloud, args, server, f"is shelved: `nova0 unshelve {servers.typed(server['name'])}` brings it back"
+        cloud, args, server, f"is shelved: `nova0 unshelve {servers.typed_for(cloud, server)}` brings it back"
     )

@@ -31,19 +31,19 @@ def run(args: argparse.Namespace) -> Result:
     from nova0.cli.servers import application_settings, details, mount_warnings, servers
 
     cloud = Cloud.of(args)
-    shown = details.collect(cloud, servers.find(cloud, args.server)["id"], with_secrets=args.secrets)
+    server = servers.find(cloud, args.server)
+    shown = details.collect(cloud, server["id"], with_secrets=args.secrets)
     mount_warnings.warn(cloud, shown["id"], shown["name"])
     application_settings.warn_of_covered_workdir(shown["application"], shown["name"])
-    return Result(shown, Fields(_lines(shown)))
+    return Result(shown, Fields(_lines(shown, servers.typed_for(cloud, server))))
 
 
-def _lines(server: dict[str, Any]) -> Iterator[tuple[str, str | None]]:
+def _lines(server: dict[str, Any], argument: str) -> Iterator[tuple[str, str | None]]:
     from nova0.cli.servers import (
         application_settings,
         host_dependencies,
         resource_usage,
         restore_points,
-        servers,
         shares,
         sizes,
     )
@@ -78,4 +78,4 @@ def _lines(server: dict[str, Any]) -> Iterator[tuple[str, str | None]]:
     yield "security groups", ", ".join(server["security_groups"])
     yield from (("key", server["key"]), ("created", server["created"]), ("expires", server["expires_at"]))
     if server["status"] == "ACTIVE" and server["addresses"]:
-        yield "log in", f"nova0 shell {servers.typed(server['name'])}"
+        yield "log in", f"nova0 shell {argument}"

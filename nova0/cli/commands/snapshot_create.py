@@ -32,7 +32,7 @@ def run(args: argparse.Namespace) -> Result:
     name = args.name or time.strftime("%Y%m%d-%H%M%S")
     body = {"snapshot": {"name": name, "volumes": args.volumes}}
     made = following.follow(cloud, args, server, ("POST", "nova0", snapshots.path(server)), body)["snapshot"]
-    outcome = f"has a snapshot: nova0 snapshot restore {servers.typed(server['name'])} {servers.typed(name)}"
+    outcome = f"has a snapshot: nova0 snapshot restore {servers.typed_for(cloud, server)} {servers.typed(name)}"
     if omitted := snapshots.omitted_volumes(server, made["volumes"]):
         why = "read-only" if args.volumes else "see --volumes"
         outcome += f"\nthe snapshot does not include {counted(len(omitted), 'attached volume')} ({why})"

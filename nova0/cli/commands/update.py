@@ -156,7 +156,7 @@ def _offer_rollback(
     from nova0.cli.cloud import workflows
     from nova0.cli.servers import servers
 
-    name, problem = servers.typed(server["name"]), update["error"]
+    name, problem = servers.typed_for(cloud, server), update["error"]
     question = f"{problem}. Restore the snapshot {snapshot['name']}? Data that was written since then is lost."
     if args.json or args.rollback or not sys.stdin.isatty() or not asking.agrees(terminal.cell(question)):
         command = f"nova0 snapshot restore {name} {snapshot['name']} --start"

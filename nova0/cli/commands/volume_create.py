@@ -52,7 +52,10 @@ def run(args: argparse.Namespace) -> Result:
         wanted["source_volid"] = nouns.VOLUME.find(cloud, args.volume)["id"]
     body = {"volume": wanted}
     if args.server:
-        server = details.collect(cloud, servers.find(cloud, args.server)["id"])
+        found = servers.find(cloud, args.server)
+        if found["tenant_id"] != cloud.project_id:
+            raise Failure(f"{args.server} is in another project: create the volume as a member of that project")
+        server = details.collect(cloud, found["id"])
         if server["cell"] or server["status"] in ("BUILD", "SHELVED_OFFLOADED"):
             raise Failure(f"--server is not supported for {server['name']}, which is in a cell or has no host yet")
         body["OS-SCH-HNT:scheduler_hints"] = {"local_to_instance": server["id"]}

@@ -75,5 +75,6 @@ def show_step(progress: Progress, events: list[dict[str, Any]], percent: int) ->
 def result(cloud: Cloud, args: argparse.Namespace, server: dict[str, Any], outcome: str, **more: Any) -> Result:
     """Return the result of an operation on a server. The server's status is requested only for --json."""
     status = cloud.get("compute", f"/servers/{server['id']}")["server"]["status"] if args.json else None
-    line = f"{server['name']}: request accepted; see `nova0 ps`" if args.no_wait else f"{server['name']} {outcome}"
+    name = servers.as_given(server, getattr(args, "server", None) or "")
+    line = f"{name}: request accepted; see `nova0 ps`" if args.no_wait else f"{name} {outcome}"
     return Result({"id": server["id"], "name": server["name"], "status": status, **more}, lambda: print(line))

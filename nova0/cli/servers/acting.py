@@ -61,7 +61,7 @@ def start(cloud: Cloud, names: Sequence[str], wait: bool = True) -> Iterator[Out
             )
         if _rests(server, "ACTIVE"):
             return "runs already"
-        _not_in_error(server)
+        _not_in_error(cloud, server)
         _ask(cloud, server, {"PAUSED": "unpause", "SUSPENDED": "resume"}.get(server["status"], "os-start"))
         return ""
 
@@ -80,7 +80,7 @@ def stop(cloud: Cloud, names: Sequence[str], wait: bool = True) -> Iterator[Outc
             return "is stopped already"
         if server["status"] == "PAUSED":  # it cannot hear
             servers.refuse_disk_pause(cloud, server)
-            again = f"nova0 start {servers.typed(server['name'])}"
+            again = f"nova0 start {servers.typed_for(cloud, server)}"
             raise Failure(f"the server is paused: run `{again}` first, or `nova0 restart --hard SERVER`")
         _ask(cloud, server, "os-stop")
         return ""
@@ -99,7 +99,7 @@ def restart(cloud: Cloud, names: Sequence[str], hard: bool = False, wait: bool =
 
     def begin(server: Server) -> str:
         if not hard:
-            _not_in_error(server)
+            _not_in_error(cloud, server)
         if _rests(server, "SHUTOFF") and not hard:
             _ask(cloud, server, "os-start")
         else:
@@ -142,20 +142,22 @@ def _each(
 ) -> Iterator[Outcome]:
     """`begin` asks for it, or says that it is so already; `ended` says what came of it, "" for not yet."""
     under_way: dict[str, Server] = {}
+    labels: dict[str, str] = {}
     for name in dict.fromkeys(names):
         server: Server = {}
         try:
             server = servers.find(cloud, name)
             if server["id"] in under_way:  # by its id and by its name
                 continue
+            name = labels[server["id"]] = servers.as_given(server, name)
             said = begin(server)
         except NoCloud:  # nothing can be said of the others either
             raise
         except Failure as failure:
-            yield Outcome(server.get("name", name), server.get("id"), error=failure.message)
+            yield Outcome(name, server.get("id"), error=failure.message)
             continue
         if said:
-            yield Outcome(server["name"], server["id"], said)
+            yield Outcome(name, server["id"], said)
         else:
             under_way[server["id"]] = server
     deadline = time.monotonic() + WITHIN_S
@@ -169,7 +171,7 @@ def _each(
                 said, error = "", failure.message
             if said or error:
                 del under_way[server["id"]]
-                yield Outcome(server["name"], server["id"], said, error)
+                yield Outcome(labels[server["id"]], server["id"], said, error)
         if under_way:
             time.sleep(servers.POLL_S)  # polling: as any client of the compute API
 
@@ -188,9 +190,9 @@ def _rests(server: Server, status: str) -> bool:
     return server["status"] == status and server.get("OS-EXT-STS:task_state") is None
 
 
-def _not_in_error(server: Server) -> None:
+def _not_in_error(cloud: Cloud, server: Server) -> None:
     if server["status"] == "ERROR":
-        restart = f"nova0 restart --hard {servers.typed(server['name'])}"
+        restart = f"nova0 restart --hard {servers.typed_for(cloud, server)}"
         raise Failure(f"the server is in ERROR: `nova0 ps` shows the cause, and `{restart}` may fix it")
 
 

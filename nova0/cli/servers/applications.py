@@ -58,7 +58,7 @@ def latest(
 ) -> Latest:
     """Look up a reference, by default the server's tag, from the controller. If that fails, do it from this machine."""
     if not (url := url or application["source"]):
-        example = f"nova0 update {servers.typed(server['name'])} IMAGE"
+        example = f"nova0 update {servers.typed_for(cloud, server)} IMAGE"
         raise Failure(f"the image of {server['name']} was not pulled from a registry: name one with `{example}`")
     reference, path = _reference(url), f"/servers/{server['id']}/application/check"
     try:

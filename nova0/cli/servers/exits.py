@@ -53,14 +53,14 @@ def warn_of_early_exit(cloud: Cloud, server: dict[str, Any]) -> None:
     """Watch the program of a container that was just started, and say so if it fails."""
     if failure := fields(of_server(cloud, server["id"], watch_s=LAUNCH_WATCH_S))["failure"]:
         warn_user(
-            terminal.cell(f"{server['name']} has failed: {failure}: see `nova0 log {servers.typed(server['name'])}`")
+            terminal.cell(f"{server['name']} has failed: {failure}: see `nova0 log {servers.typed_for(cloud, server)}`")
         )
 
 
 def warn_of_kill(cloud: Cloud, server: dict[str, Any]) -> None:
     """Say so if the program of a container that was just stopped had to be killed."""
     if seconds := of_server(cloud, server["id"]).get("killed_after_s"):
-        remedy = f"nova0 set {servers.typed(server['name'])} --stop-timeout SECONDS"
+        remedy = f"nova0 set {servers.typed_for(cloud, server)} --stop-timeout SECONDS"
         problem = f"the program of {server['name']} was killed, because it had not stopped within {seconds} s"
         warn_user(terminal.cell(f"{problem}. `{remedy}` gives it more time"))
 

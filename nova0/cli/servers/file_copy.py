@@ -44,10 +44,14 @@ class Remote(NamedTuple):
     path: str
 
 
-def remote(text: str) -> Remote | None:
-    """Parse SERVER:PATH. Return None for a local path, which has no colon before its first slash."""
+def remote(text: str, *, with_project: bool = False) -> Remote | None:
+    """Parse SERVER:PATH. Return None for a local path, which has no colon before its first slash.
+
+    `with_project` also accepts PROJECT/SERVER:PATH, unless the text starts with a dot or a slash, or names a file.
+    """
     server, colon, path = text.partition(":")
-    if not colon or not server or "/" in server:
+    is_qualified = with_project and not text.startswith((".", "/")) and not os.path.lexists(text)
+    if not colon or not server or ("/" in server and not is_qualified):
         return None
     path = "" if path == "~" else path.removeprefix("~/")
     return Remote(server, path if path.startswith("/") else f"./{path}")

@@ -20,7 +20,14 @@ def set_lock(args: argparse.Namespace, action: dict[str, Any]) -> Result:
     """Request the action `lock` or `unlock` for `args.server`, and report the resulting lock."""
     cloud = Cloud.of(args)
     path = f"/servers/{servers.find(cloud, args.server)['id']}"
-    cloud.ask("POST", "compute", f"{path}/action", json=action, headers=_WITH_REASON)
+    try:
+        cloud.ask("POST", "compute", f"{path}/action", json=action, headers=_WITH_REASON)
+    except Failure as failure:
+        if "unlock_override" in failure.message:
+            raise Failure(
+                f"an administrator has locked {args.server}, so only an administrator can unlock it"
+            ) from None
+        raise
     server = cloud.ask("GET", "compute", path, headers=_WITH_REASON).json()["server"]
     if action.get("lock") and action["lock"]["locked_reason"] != server["locked_reason"]:
         unlock = f"nova0 unlock {servers.typed_for(cloud, server)}"

@@ -121,10 +121,12 @@ def command_line(args: argparse.Namespace, name: str, *, prefers_ssh: bool = Fal
     if may_enter and server["status"] in _RUNS and _can_enter(cloud, server["id"]):
         return [*program, f"--login={args.user or _user(cloud, server)}", server["id"]]
     if not servers.addresses(server) and not is_application and not (may_enter and server["status"] not in _RUNS):
-        raise Failure(f"{server['name']} has no address: `nova0 log {servers.typed(server['name'])}` shows its console")
+        raise Failure(
+            f"{server['name']} has no address: `nova0 log {servers.typed_for(cloud, server)}` shows its console"
+        )
     if server["status"] not in _RUNS:
         servers.refuse_disk_pause(cloud, server, server["name"])
-        runs_again = f"start {servers.typed(server['name'])}` starts it"
+        runs_again = f"start {servers.typed_for(cloud, server)}` starts it"
         remedy = runs_again if server["status"] in ("SHUTOFF", "PAUSED", "SUSPENDED") else "ps` shows more"
         raise Failure(f"{server['name']} is {server['status']}, not ACTIVE: `nova0 {remedy}")
     if is_application:

@@ -111,6 +111,11 @@ def typed_for(cloud: Cloud, server: dict[str, Any]) -> str:
     return typed(server["name"]) if server.get("tenant_id", cloud.project_id) == cloud.project_id else str(server["id"])
 
 
+def as_given(server: dict[str, Any], given: str) -> str:
+    """Return the name for a result: PROJECT/NAME if the user has given that, and otherwise the server's own."""
+    return given if given.endswith(f"/{server['name']}") else str(server["name"])
+
+
 def addresses(server: dict[str, Any]) -> list[str]:
     """Fixed addresses, in the order the API gives them."""
     return [entry["addr"] for entries in (server.get("addresses") or {}).values() for entry in entries]

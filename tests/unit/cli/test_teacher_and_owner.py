@@ -100,7 +100,12 @@ def test_an_administrator_names_resources_with_their_project(run):
     run("launch tiny web")
     run("volume create data 1")
     assert "such as demo/web" in run("stop web", code=1, **ADMIN).stderr
-    assert run("stop demo/web", **ADMIN).stdout == "web is stopped\n"
+    assert run("stop demo/web", **ADMIN).stdout == "demo/web is stopped\n"
+    id = run("show web --json")["id"]
+    resized = run("resize demo/web --memory 200M", **ADMIN).stdout
+    assert resized.startswith("demo/web is resized") and f"`nova0 resize --confirm {id}`" in resized
+    assert "another project" in run("volume create more 1 --server demo/web", code=1, **ADMIN).stderr
+    assert "no server 'demo/wbe'" in run("cp demo/wbe:/etc/hostname .", code=1, **ADMIN).stderr
     assert "did you mean demo/web" in run("stop demo/wbe", code=1, **ADMIN).stderr
     assert run("volume show demo/data --json", **ADMIN)["name"] == "data"
     assert run("network show demo/private --json", **ADMIN)["name"] == "private"
@@ -121,12 +126,16 @@ def test_a_teacher_launches_a_server_for_each_student(run, tmp_path):
     assert [one["quotas"] for one in added] == [{"instances": 2}, {}, {"instances": 0}]
     run("launch tiny model")
     run("snapshot model prepared")
-    line = "class launch os101 demo/prepared homework --memory 200M --description 'Week 1'"
+    run("profile create small --memory 200M")
+    line = "class launch os101 demo/prepared homework --profile small --description 'Week 1'"
     assert "--key does not apply" in run(f"{line} --key mine", code=2).stderr
     first = run(line, code=1)
     assert "ann: homework is created (no SSH key)" in first.stdout and "team: Quota exceeded" in first.stderr
 
     ann = {"OS_CLIENT_CONFIG_FILE": str(tmp_path / "os101/ann/clouds.yaml")}
+    run("lock ann/homework", **ADMIN)
+    assert "only an administrator can unlock" in run("unlock homework", code=1, **ann).stderr
+    run("unlock ann/homework", **ADMIN)
     run("rebuild --with-key homework --yes", **ann)
     shown = run("show homework --json", **ann)
     assert [shown[key] for key in ("key", "image", "description")] == ["nova0", "prepared", "Week 1"]
