@@ -134,7 +134,12 @@ def _store(cloud: Client, servers: dict[str, Any], moves: dict[str, Any]) -> Ite
             restores = cloud.sql(_FAILED_RESTORE, uuid)
         if one["launched_at"] and not (one["host"] or shelved) and restores[-1:] in ([], [("done",)]):
             yield f"{uuid} is nowhere"
-    counted = [one["flavor"]["memory_mb"] for one in servers.values() if one["vm_state"] != "soft-delete"]
+    # The limits are those of the client's project, and each student has a project with a quota of its own.
+    projects = "SELECT id FROM project WHERE extra LIKE ?"
+    query = f"SELECT uuid FROM instance WHERE project_id IN ({projects})"
+    students = {id for (id,) in cloud.sql(query, "%nova0:class%")}
+    own = (one for uuid, one in servers.items() if uuid not in students)
+    counted = [one["flavor"]["memory_mb"] for one in own if one["vm_state"] != "soft-delete"]
     answer = cloud.request("GET", "/v2.1/limits")
     assert answer.ok, answer.text
     used = answer.json()["limits"]["absolute"]

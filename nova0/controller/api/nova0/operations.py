@@ -12,7 +12,6 @@ from nova0.controller.api.compute import server_create
 from nova0.controller.api.compute.schemas import server as server_schemas
 from nova0.controller.api.compute.views.times import seconds_z
 from nova0.controller.api.http import bodies
-from nova0.controller.api.microversion import parse
 from nova0.controller.api.request import Request
 from nova0.controller.api.resource import route
 from nova0.controller.conductor.workflow import Progress
@@ -41,7 +40,6 @@ _STUDENT = {
 _STUDENTS = {"type": "array", "minItems": 1, "maxItems": class_list.MAX_ROWS, "items": v.obj(_STUDENT, [*_STUDENT])}
 _CLASS = v.obj({"name": v.NAME, "students": _STUDENTS}, ["name", "students"])
 _CLASS_VALUES = 2 + class_list.MAX_ROWS * (1 + len(_STUDENT) + len(QUOTAS))
-_SERVER_VERSION = parse("2.94")
 _SERVER_FIELDS = server_schemas.CREATE["2.94"]["properties"]["server"]["properties"]
 # The other attributes of a server, such as a key pair, a port or an address, cannot be the same for all students.
 _COMMON_FIELDS = (
@@ -150,7 +148,9 @@ def create_class(request: Request) -> dict[str, Any]:
 
 @starts("/operations/launch-class", body=_LAUNCH)
 def launch_class(request: Request) -> dict[str, Any]:
-    wanted = server_create.wanted_of(replace(request, version=_SERVER_VERSION))
+    # This route has no microversion, and treats the server as the Compute API 2.94 does.
+    description = request.body["server"].get("description")
+    wanted = replace(server_create.wanted_of(request), multiattach=True, description=description)
     return {"operation": view(service.launch_class(request, request.body["class"], wanted))}
 
 
