@@ -57,6 +57,7 @@ def run(args: argparse.Namespace) -> Result:
     from nova0.cli.classes import class_list, credentials, members
     from nova0.cli.cloud import workflows
     from nova0.cli.failure import Failure
+    from nova0.deprecation import warn_user
 
     if args.group is not None:
         if args.out or args.encoding or args.user_column or args.dry_run:
@@ -83,6 +84,9 @@ def run(args: argparse.Namespace) -> Result:
     there = members.Members.everybody(admin)
     members.check_names(name, students, there)
     rows = [{"new": one.user not in there.users} | vars(one) for one in students]
+    added = {one.project for one in students} - {*there.projects}
+    if name in there.classes() and (defaults := sorted(added - {one.project for one in students if one.quotas})):
+        warn_user(f"these new projects get the default quotas, unless you repeat --quota: {', '.join(defaults)}")
     is_interactive = sys.stdin.isatty() and sys.stdout.isatty() and not args.json
     if not args.json and (args.dry_run or is_interactive):
         show_table(

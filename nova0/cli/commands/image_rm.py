@@ -10,7 +10,7 @@ Example:
 import argparse
 
 from nova0.cli import nouns
-from nova0.cli.output import Result
+from nova0.cli.output import Result, counted
 
 JSON = True
 
@@ -20,10 +20,14 @@ def configure(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> Result:
+    from contextlib import suppress
+
+    from nova0.cli import terminal
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.failure import Failure
     from nova0.cli.machine import settings
     from nova0.cli.servers import image_kinds, servers
+    from nova0.deprecation import warn_user
 
     settings.load(args)
     cloud = Cloud.named()
@@ -32,6 +36,10 @@ def run(args: argparse.Namespace) -> Result:
     except Failure as failure:
         raise Failure(f"{failure.message}; nothing was deleted") from failure
     for image in {image["id"]: image for image in found}.values():
+        members = []
+        if image["visibility"] == "shared":
+            with suppress(Failure):
+                members = cloud.get("image", f"/images/{image['id']}/members")["members"]
         try:
             cloud.delete("image", f"/images/{image['id']}")
         except Failure as failure:
@@ -42,6 +50,9 @@ def run(args: argparse.Namespace) -> Result:
                 f"{image['name']} is available to all projects, so only an administrator can delete it: {again}. "
                 f"{image_kinds.describe(cloud, image)}"
             ) from failure
+        if members:
+            projects = counted(len(members), "other project")
+            warn_user(terminal.cell(f"{image['name']} was shared with {projects}, where a rebuild now needs an IMAGE"))
         if not args.json:
             print(f"{image['name'] or image['id']} is deleted")
     return Result({"removed": list(dict.fromkeys(image["id"] for image in found))})

@@ -33,15 +33,18 @@ def run(args: argparse.Namespace) -> Result:
     from nova0.cli.cloud.cloud import Cloud
     from nova0.cli.machine import settings
     from nova0.cli.servers import acting, restore_points
+    from nova0.deprecation import warn_user
 
     if not args.yes and sys.stdin.isatty() and settings.confirms_rm(args):
         asking.confirm(terminal.cell(f"Delete {', '.join(args.names)} with the data on the disks?"), yes=False)
     cloud, points = Cloud.of(args), {}
 
-    def find_restore_point(server: dict[str, Any]) -> None:
+    def before_deletion(server: dict[str, Any]) -> None:
+        if server.get("locked") and cloud.is_admin:
+            warn_user(terminal.cell(f"{server['name']} is locked, but a lock does not restrict an administrator"))
         points[server["id"]] = restore_points.for_deleted(cloud, server)
 
-    outcomes = acting.delete(cloud, args.names, wait=not args.no_wait, before=find_restore_point)
+    outcomes = acting.delete(cloud, args.names, wait=not args.no_wait, before=before_deletion)
     result = acting.tell(outcomes, f"deleting {' '.join(args.names)} ...", args.json)
     for row in result.value:
         # A soft-deleted server still has its newest data, and its outcome says how to restore that.

@@ -33,4 +33,6 @@ def run(args: argparse.Namespace) -> Result:
     name = args.name or f"{server['name'][:200]}-{time.strftime('%Y%m%d-%H%M%S')}"
     adding_images.refuse_taken(cloud, name)
     made = following.run(cloud, args, server, "createImage", {"name": name})
-    return following.result(cloud, args, server, f"has a snapshot: nova0 launch {servers.typed(name)}", **made)
+    is_own = server["tenant_id"] == cloud.project_id
+    use = f"nova0 launch {servers.typed(name)}" if is_own else f"the image {name}, in the server's project"
+    return following.result(cloud, args, server, f"has a snapshot: {use}", **made)

@@ -65,9 +65,10 @@ def flavor_of(cloud: Cloud, base: dict[str, Any], given: dict[str, int]) -> dict
         from nova0.cli.servers import host_view
 
         # The cloud's owner also has the administrator's credentials, to which the limit of the disk does not apply.
-        may_retry = failure.message.startswith(_DISK_REFUSAL) and not os.environ.get("OS_CLOUD")
-        if not (may_retry and (admin := host_view.admin_in_project(cloud))):
+        if not (failure.message.startswith(_DISK_REFUSAL) and (admin := host_view.admin_in_project(cloud))):
             raise
+        if os.environ.get("OS_CLOUD"):
+            raise Failure(f"{failure.message} To exceed the limit as the cloud's owner, unset OS_CLOUD") from None
         return dict(admin.post("nova0", "/custom-flavors", {"flavor": size})["flavor"])
 
 

@@ -91,7 +91,8 @@ def test_rm_names_a_command_that_restores_a_backup_of_the_project(run, demo, mon
 
 
 def test_only_the_owner_can_exceed_the_disk_of_the_largest_flavor(run):
-    assert "at most 160 GiB" in run("launch tiny big --disk 161G", code=1, OS_CLOUD="nova0").stderr
+    refusal = run("launch tiny big --disk 161G", code=1, OS_CLOUD="nova0").stderr
+    assert "at most 160 GiB" in refusal and "unset OS_CLOUD" in refusal
     run("launch tiny big --disk 161G --no-wait")
     assert run("show big --json")["flavor"]["disk"] == 161
 
@@ -148,3 +149,10 @@ def test_a_teacher_launches_a_server_for_each_student(run, tmp_path):
     ]
     rows = {(one.split()[0], one.split()[-1]) for one in run("ps --all").stdout.splitlines()}
     assert rows >= {("NAME", "PROJECT"), ("homework", "ann"), ("homework", "team"), ("model", "demo")}
+
+    assert "in the server's project" in run("snapshot ann/homework graded", **ADMIN).stdout
+    assert "shared with 2 other projects" in run("image rm prepared").stderr
+    run("lock team/homework", **ADMIN)
+    assert "does not restrict an administrator" in run("rm team/homework", **ADMIN).stderr
+    (tmp_path / "os101.csv").write_text("user\nann\ndan\n")
+    assert "unless you repeat --quota: dan" in run("class add os101.csv").stderr
