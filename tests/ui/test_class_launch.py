@@ -51,3 +51,15 @@ def test_a_repeated_launch_serves_only_the_student_who_failed(cloud, visit):
     student = visit(None).sign_in("bob", common["password"])
     student.go(tab.page.url.partition("#/")[2])
     expect(student.main.get_by_role("alert")).to_have_text("This page is for administrators.")
+
+    [server] = (one for one in servers if one["tenant_id"] == bob["id"])
+    tab.go("overview")
+    expect(tab.card("Servers")).to_contain_text("bob")
+    tab.go(f"servers/{server['id']}")
+    expect(tab.card("Details")).to_contain_text("bob")
+    expect(tab.card("Connect")).to_contain_text(f"nova0 shell {server['id']}")
+
+    cloud.ask("POST", "/v2.1/os-keypairs", {"keypair": {"name": "laptop", "user_id": server["user_id"]}})
+    student.go(f"servers/{server['id']}")
+    student.do("Rebuild")
+    expect(student.card("Details")).to_contain_text("laptop")

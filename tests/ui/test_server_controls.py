@@ -64,7 +64,7 @@ def test_the_controller_confirms_a_resize_after_the_tab_has_closed(cloud, server
     assert cloud.rested(server)["status"] == "ACTIVE"
 
 
-@pytest.mark.parametrize("width", [1400, 900])
+@pytest.mark.parametrize("width", [1400, 1280, 900])
 def test_a_long_name_leaves_the_buttons_of_a_table_visible(cloud, visit, width):
     name = f"registry.example.org/home-lab/a-rather-long-application-name:{width}"
     cloud.ask("POST", "/image/v2/images", {"name": name, "disk_format": "qcow2", "container_format": "bare"})
@@ -76,4 +76,4 @@ def test_a_long_name_leaves_the_buttons_of_a_table_visible(cloud, visit, width):
         expect(table).to_contain_text(name)
         box, buttons = table.bounding_box(), table.locator("td.actions .buttons").first.bounding_box()
         assert buttons["x"] + buttons["width"] <= box["x"] + box["width"], screen
-        assert width < 1400 or table.evaluate("(one) => one.scrollWidth <= one.clientWidth"), screen
+        assert width < 1280 or table.evaluate("(one) => one.scrollWidth <= one.clientWidth"), screen

@@ -38,8 +38,8 @@ function sorted(rows, column, isDescending) {
 }
 
 /**
- * Each column is {title, cell(row), class}, and falsy columns are omitted. The class "wide" is hidden on a phone.
- * There, a column with `isBelow` gets a line of its own below each row, across the whole table.
+ * Each column is {title, cell(row), class}, and falsy columns are omitted. The class "wide" is hidden on a phone,
+ * and "wider" also on a small laptop. On a phone, a column with `isBelow` gets a line of its own below each row, across the whole table.
  * `text(row)` gives the text of a cell that is a component, and `order(row)` gives a number to sort by.
  * `toolbar` and a column's `title` may be functions of the rows that match the search.
  * `empty` holds the properties of `Empty`. A `compact` table belongs inside a card or a dialog, and a `brief` one is
@@ -73,7 +73,7 @@ export function Table({ label, columns, rows: all, empty, brief, compact = brief
   }
   function lines(row, at) {
     const [key, index] = [row.id ?? row.name ?? at, at * (1 + below.length) + 2];
-    const span = beside.filter((column) => column.class !== "wide").length;
+    const span = beside.filter((column) => !["wide", "wider"].includes(column.class)).length;
     return [
       html`<tr key=${key} aria-rowindex=${index}>${beside.map((column) => html`<td class=${column.class}>${column.cell(row, compact)}</td>`)}</tr>`,
       ...below.map((column, line) => (isLong || cellText(column, row)) && html`<tr key=${`${key} ${line}`} aria-rowindex=${index + line + 1}>

@@ -136,7 +136,7 @@ export default function Images() {
     { title: t("Format"), class: "wide", cell: (one) => one.disk_format },
     { title: t("Size"), class: "wide", cell: (one) => bytes(one.size), order: (one) => one.size },
     { title: t("Visibility"), class: "wide", cell: (one) => one.visibility },
-    timeColumn(t("Created"), (one) => one.created_at),
+    timeColumn(t("Created"), (one) => one.created_at, "wider"),
     may("member") && buttonsColumn((one) => [
       one.status === "active" && canRun(one) && [one.disk_format === "iso" ? t("Install") : t("Launch"), () => (location.hash = `#/launch/${one.id}`)],
       mayChange(one) && failed(one) && [t("Why?"), attempt(() => whyFailed(one))],

@@ -11,7 +11,7 @@ import { Health } from "./health.js";
 import { errorsOf, usePlans, useUnprotected } from "./plan_data.js";
 import { EventText } from "./server/action_labels.js";
 import { useExits } from "./server/exits.js";
-import { addressesOf, ServerLink, Status, taskOf } from "./server/status.js";
+import { addressesOf, ServerLink, Status, taskOf, useOtherProject } from "./server/status.js";
 
 const MAX_LINES = 8;
 const SAME = {
@@ -44,12 +44,12 @@ function Quota() {
 }
 
 function Servers() {
-  const exitsOf = useExits();
+  const [exitsOf, otherProject] = [useExits(), useOtherProject()];
   return html`<${Card} title=${t("Servers")} icon="servers">${loaded(servers.use(), (all) => {
     if (!all.length) return html`<${Empty} compact title=${t("No servers yet.")} text=${t("Launch one from Debian, Ubuntu or another distribution.")} />`;
     const shown = [...all.filter(taskOf), ...all.filter((one) => !taskOf(one))].slice(0, MAX_LINES);
     return html`<ul class="lines ruled">
-      ${shown.map((one) => html`<li key=${one.id}><${ServerLink} server=${one} /><small>${addressesOf(one)[0]}</small><${Status} server=${one} exits=${exitsOf(one)} /></li>`)}
+      ${shown.map((one) => html`<li key=${one.id}><${ServerLink} server=${one} /><small>${otherProject(one) ?? addressesOf(one)[0]}</small><${Status} server=${one} exits=${exitsOf(one)} /></li>`)}
       ${all.length > MAX_LINES && html`<li><a href="#/servers">${t("and {count} more", { count: all.length - MAX_LINES })}</a></li>`}
     </ul>`;
   })}<//>`;

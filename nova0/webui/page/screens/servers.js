@@ -1,7 +1,7 @@
-import { identity, may } from "../api.js";
+import { may } from "../api.js";
 import { ago, gib, mib, percent } from "../format.js";
 import { t } from "../language.js";
-import { servers, useData } from "../live.js";
+import { servers } from "../live.js";
 import { menuColumn, Table, timeColumn } from "../table.js";
 import { html, useEffect, useState } from "../view.js";
 import { loaded, Screen } from "../widgets.js";
@@ -10,7 +10,7 @@ import { cellOf, useCells } from "./cells.js";
 import { isReplicated, serverKind, useDrivers } from "./server/drivers.js";
 import { useExits } from "./server/exits.js";
 import { offeredFor, offeredForAll } from "./server/operations.js";
-import { addressesOf, hostOf, labelOf, ServerLink, Status } from "./server/status.js";
+import { addressesOf, hostOf, labelOf, ServerLink, Status, useProjectNames } from "./server/status.js";
 import { UPDATE, useUpdateCheck } from "./server/updates.js";
 import { spaceColumn, usageColumn, useUsage } from "./usage.js";
 
@@ -20,13 +20,8 @@ const same = () => ({
   python: [`for server in cloud.compute.servers(${may("admin") ? "all_projects=True" : ""}):`, "    print(server.name, server.status)"],
 });
 
-async function projectNames() {
-  const projects = may("admin") ? await identity.list("/projects", "projects") : [];
-  return new Map(projects.map((one) => [one.id, one.name]));
-}
-
 function List({ all, updateColumn }) {
-  const projects = useData(["identity"], projectNames).data;
+  const projects = useProjectNames();
   const cells = useCells();
   const exitsOf = useExits();
   const usage = useUsage("servers");
@@ -64,7 +59,7 @@ function List({ all, updateColumn }) {
     cells.length > 0 && { title: t("Cell"), class: "wide", cell: (one) => cellOf(one, cells)?.name },
     may("admin") && { title: t("Host"), class: "wide", cell: hostOf },
     may("admin") && { title: t("Project"), class: "wide", cell: (one) => projects?.get(one.tenant_id) },
-    { ...timeColumn(t("Created"), (one) => one.created), cell: (one) => ago(one.created) },
+    { ...timeColumn(t("Created"), (one) => one.created, "wider"), cell: (one) => ago(one.created) },
     may("member") && menuColumn((one) => Object.values(offeredFor(one)).flat().sort((a, b) => Boolean(a[2]) - Boolean(b[2]))),
   ];
   const action = may("member") && html`<a class="button" href="#/launch">${t("Launch your first server")}</a>`;

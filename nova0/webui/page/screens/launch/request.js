@@ -269,12 +269,13 @@ export function commands(values, images) {
   };
 }
 
-/** Returns the equivalent commands of a launch for a class, with the image and the size. */
+/** Returns the equivalent commands of a launch for a class, with only the image and the size. */
 export function classCommands({ image, release, flavor, size, name }, { className, images }) {
   const imageId = image?.id ?? (release ? shortName(release, images) : "IMAGE");
   const body = { class: className, server: { name, imageRef: imageId, flavorRef: flavor?.id ?? "FLAVOR" } };
+  const scope = "# This has the image and the size, but not the form's other choices, such as a new volume.";
   return {
-    nova0: [`nova0 class launch ${sizeWords(flavor, size)} ${quoted(className)} ${imageId} ${quoted(name)}`],
-    python: [`print(cloud.session.post(cloud.compute.get_endpoint().split("/v2")[0] + "/nova0/v1/operations/${LAUNCH_CLASS}", json=${JSON.stringify(body)}).json())`],
+    nova0: [scope, `nova0 class launch ${sizeWords(flavor, size)} ${quoted(className)} ${imageId} ${quoted(name)}`],
+    python: [scope, `print(cloud.session.post(cloud.compute.get_endpoint().split("/v2")[0] + "/nova0/v1/operations/${LAUNCH_CLASS}", json=${JSON.stringify(body)}).json())`],
   };
 }

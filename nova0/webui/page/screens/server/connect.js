@@ -7,7 +7,7 @@ import { useData } from "../../live.js";
 import { html } from "../../view.js";
 import { Card, Copyable, loaded } from "../../widgets.js";
 import { CONTAINER, isOci, serverMode } from "./drivers.js";
-import { isFloating } from "./status.js";
+import { isFloating, isOwn } from "./status.js";
 
 const DHCP_PLACEHOLDER = "198.18.0.0/22"; // A port has such an address until the LAN's DHCP server answers.
 
@@ -82,15 +82,17 @@ export function Connect({ server, image }) {
   const state = useData(["networks"], () => Promise.all([nova0.get("/lan"), nova0.list("/exposed-ports", "exposed_ports")]));
   const lanName = useData(["networks"], () => nova0.get(`/servers/${server.id}/lan`), [server.id]).data?.name;
   const user = /^[A-Za-z_][\w.-]{0,63}$/.test(image?.os_admin_user ?? "") ? image.os_admin_user : "root";
+  const [prefix, argument] = isOwn(server) ? ["", quoted(server.name)] : ["OS_CLOUD=nova0-admin ", server.id];
   const remove = (label, run) => may("member") && html`<button class="destructive" aria-label=${label} onClick=${run}>${t("Remove")}</button>`;
   return html`<${Card} title=${t("Connect")} icon="terminal">${loaded(state, ([{ lan }, all]) => {
     const [addresses, exposed] = [labelled(server, lan), all.filter((one) => one.server_id === server.id)];
     const [direct, forwarded] = [addresses.find((one) => one.isReachable), exposed.find((one) => one.port === 22 && one.protocol === "tcp")];
     const ssh = direct ? `ssh ${user}@${direct.address}` : forwarded && `ssh -p ${forwarded.host_port} ${user}@${forwarded.address}`;
-    const login = isOci(server) ? html`<${Copyable} text=${`nova0 exec ${quoted(server.name)} -- COMMAND`} />
+    const login = isOci(server) ? html`<${Copyable} text=${`${prefix}nova0 exec ${argument} -- COMMAND`} />
       <small>${t("The Shell tab opens a shell in the container, and the Output tab shows what its program prints.")}</small>`
-      : html`${(addresses.length > 0 || serverMode(server) === CONTAINER) && html`<${Copyable} text=${ssh || `nova0 shell ${quoted(server.name)}`} />`}
-      ${!server.key_name && serverMode(server) !== CONTAINER && html`<small>${t("The server has no SSH key. A console login needs a password, which most images do not have.")}</small>`}`;
+      : html`${(addresses.length > 0 || serverMode(server) === CONTAINER) && html`<${Copyable} text=${ssh || `${prefix}nova0 shell ${argument}`} />`}
+      ${!server.key_name && serverMode(server) !== CONTAINER && html`<small>${t("The server has no SSH key. A console login needs a password, which most images do not have.")}
+        ${" "}<a href="#/keys">${t("Add a key, and then choose More → Rebuild, which erases the disk.")}</a></small>`}`;
     return html`${login}
       <ul class="lines ruled labelled">
         ${!isOci(server) && html`<li><span class="muted">${t("User")}</span><code>${user}</code></li>`}

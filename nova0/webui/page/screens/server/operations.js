@@ -1,5 +1,5 @@
 // What can be done to servers from the page, and in which states: those of docs/reference/server-actions.md.
-import { compute, may, session, unlessGone } from "../../api.js";
+import { compute, may, unlessGone } from "../../api.js";
 import { ask, attempt, FieldError, toast } from "../../dialog.js";
 import { byName, EXPIRES_AT, expiry, flavorSize, today } from "../../format.js";
 import { t } from "../../language.js";
@@ -10,7 +10,7 @@ import { listShares, whyPinned } from "../shares.js";
 import { bootableImages, flavorOfSize, hasReplicatedStorage, imageOptions, sizeFields, startFields, startProperties } from "./choices.js";
 import { hasRootVolume, imageKind, isOci, isReplicated, isSpare, supports } from "./drivers.js";
 import { SNAPSHOT_STATES, takeSnapshot } from "./snapshots.js";
-import { hostOf, neverStarted, taskOf, volumesOf } from "./status.js";
+import { hostOf, isOwn, neverStarted, taskOf, volumesOf } from "./status.js";
 import { dataLoss, readApplication, update } from "./updates.js";
 
 const AT_ONCE = 4; // requests of one bulk action: the browser has few connections
@@ -37,7 +37,7 @@ function names(servers) {
 function remove(servers) {
   const locked = servers.filter((one) => one.locked); // The API lets an administrator delete them, and the owner is one.
   if (locked.length) return toast(t("Unlock {names} first.", { names: names(locked) }), true);
-  const count = servers.filter((one) => one.tenant_id !== session.value.project.id).length;
+  const count = servers.filter((one) => !isOwn(one)).length;
   const volumes = servers.flatMap((one) => one["os-extended-volumes:volumes_attached"]).filter((one) => one?.delete_on_termination).length;
   ask({
     title: servers.length > 1 ? t("Delete {count} servers?", { count: servers.length }) : t("Delete this server?"),
@@ -194,12 +194,16 @@ async function resize([server]) {
 export async function rebuild([server], imageId = server.image.id) {
   const images = (await bootableImages(imageId)).filter((one) => imageKind(one) === imageKind(server.image?.properties));
   const warning = isOci(server) && dataLoss(await readApplication(server));
+  const keys = isOci(server) || server.key_name || !isOwn(server) ? [] : (await compute.get("/os-keypairs")).keypairs.map(({ keypair }) => [keypair.name, keypair.name]);
   ask({
     title: t("Rebuild"),
     text: html`<p>${t("The disk of {name} will be replaced with the image. All data on the disk will be lost.", server)}</p>${warning}`,
-    fields: [{ name: "imageRef", label: t("Image"), options: [["", ""], ...imageOptions(images)], initial: imageId }],
+    fields: [
+      { name: "imageRef", label: t("Image"), options: [["", ""], ...imageOptions(images)], initial: imageId },
+      ...(keys.length ? [{ name: "key_name", label: t("SSH key"), options: [...keys, ["", t("None")]], optional: true }] : []),
+    ],
     danger: true,
-    run: (values) => act(server, "rebuild", values),
+    run: ({ imageRef, key_name }) => act(server, "rebuild", { imageRef, ...(key_name && { key_name }) }),
   });
 }
 
@@ -265,11 +269,11 @@ function operations() {
     { label: t("Shelve"), needs: "shelve", states: whole, run: plain("shelve") },
     { label: t("Take a snapshot"), needs: "server_snapshots", states: SNAPSHOT_STATES, run: takeSnapshot },
     { label: t("Save as an image"), needs: "snapshot", states: whole, run: saveAsImage },
-    { label: t("Copy the server"), needs: "snapshot", states: whole, when: (one) => one.tenant_id === session.value?.project.id, run: copy },
-    { label: t("Replicate"), states: "ACTIVE SHUTOFF", when: (one) => !isReplicated(one) && one.tenant_id === session.value?.project.id, run: changeReplication },
-    { label: t("Stop replicating"), states: "ACTIVE SHUTOFF", when: (one) => isReplicated(one) && one.tenant_id === session.value?.project.id, run: changeReplication },
+    { label: t("Copy the server"), needs: "snapshot", states: whole, when: isOwn, run: copy },
+    { label: t("Replicate"), states: "ACTIVE SHUTOFF", when: (one) => !isReplicated(one) && isOwn(one), run: changeReplication },
+    { label: t("Stop replicating"), states: "ACTIVE SHUTOFF", when: (one) => isReplicated(one) && isOwn(one), run: changeReplication },
     { label: t("Resize"), needs: "resize", states: "ACTIVE SHUTOFF", run: resize },
-    { label: t("Update"), states: "ACTIVE SHUTOFF", when: (one) => isOci(one) && one.tenant_id === session.value?.project.id, run: async ([one]) => update(one, await readApplication(one)) },
+    { label: t("Update"), states: "ACTIVE SHUTOFF", when: (one) => isOci(one) && isOwn(one), run: async ([one]) => update(one, await readApplication(one)) },
     { label: t("Rebuild"), needs: "rebuild", states: "ACTIVE ERROR SHUTOFF", tone: "destructive", run: rebuild },
     { label: t("Rescue"), needs: "rescue", states: "ACTIVE ERROR SHUTOFF", run: plain("rescue") },
     { label: t("Set a password"), needs: "set_password", states: "ACTIVE", when: (one) => !isOci(one), run: setPassword },

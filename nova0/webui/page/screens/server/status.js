@@ -1,5 +1,7 @@
 // How a server stands, wherever one is shown.
+import { identity, may, session } from "../../api.js";
 import { t } from "../../language.js";
+import { useData } from "../../live.js";
 import { serverStatusLabel, taskLabel } from "../../statuses.js";
 import { html } from "../../view.js";
 
@@ -40,4 +42,18 @@ export function Status({ server, exits }) {
     ${task && html`<progress key=${"value" in progress} max="100" aria-label=${taskLabel(task)} ...${progress} /><small class="wide">${taskLabel(task)}</small>`}
     ${hostIsDown(server) && html`<small>${t("host is down")}</small>`}
   </span>`;
+}
+
+export const isOwn = (server) => server.tenant_id === session.value?.project.id;
+
+/** Returns the names of all projects by ID for an administrator, or undefined while they load. */
+export function useProjectNames() {
+  const read = async () => new Map((may("admin") ? await identity.list("/projects", "projects") : []).map((one) => [one.id, one.name]));
+  return useData(["identity"], read).data;
+}
+
+/** Returns a function that gives the name of a server's project, unless that is the current one. */
+export function useOtherProject() {
+  const names = useProjectNames();
+  return (server) => (isOwn(server) ? undefined : names?.get(server.tenant_id));
 }

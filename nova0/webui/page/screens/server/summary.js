@@ -20,7 +20,7 @@ import { Connect } from "./connect.js";
 import { isOci, isReplicated, REPLICATED_PROPERTY, serverKind, supports } from "./drivers.js";
 import { rebuild, saveAsImage } from "./operations.js";
 import { useRestorePoints } from "./restore_points.js";
-import { hostOf } from "./status.js";
+import { hostOf, useOtherProject } from "./status.js";
 
 function CdDrive({ server }) {
   const path = `/servers/${server.id}/cdrom`;
@@ -51,7 +51,9 @@ function CdDrive({ server }) {
 
 function Details({ server, source, cell, exits }) {
   const { flavor } = server;
+  const otherProject = useOtherProject()(server);
   const facts = [
+    [t("Project"), otherProject],
     [t("Kind"), serverKind(server)],
     [t("Image"), source ? nameOf(source) : server.image?.id],
     [t("Size"), flavor.original_name.startsWith("custom-") ? flavorSize(flavor) : `${flavorSize(flavor)} (${flavor.original_name})`],
