@@ -21,7 +21,7 @@ from nova0.controller.db.migrations import dialects
 from nova0.controller.db.sql.connection import Connection
 
 log = logging.getLogger(__name__)
-BASELINE, BASELINE_FILE = 64, Path(__file__).with_name("sqlite_baseline.sql")
+BASELINE, BASELINE_FILE = 72, Path(__file__).with_name("sqlite_baseline.sql")
 
 
 class StoreTooNew(Exception):

@@ -1,4 +1,4 @@
--- This is schema 64, as printed by `scripts/schema --baseline`. Do not edit it.
+-- This is schema 72, as printed by `scripts/schema --baseline`. Do not edit it.
 CREATE TABLE "instance_action_event" ("id" INTEGER NOT NULL PRIMARY KEY, "action_id" INTEGER NOT NULL, "event" VARCHAR(255) NOT NULL, "start_time" REAL NOT NULL, "finish_time" REAL, "result" VARCHAR(255), "host" VARCHAR(255), "details" TEXT, "traceback" TEXT);
 CREATE INDEX "instance_action_event_action_id" ON "instance_action_event" ("action_id");
 CREATE TABLE "instance_action" ("id" INTEGER NOT NULL PRIMARY KEY, "instance_uuid" VARCHAR(255) NOT NULL, "action" VARCHAR(255) NOT NULL, "request_id" VARCHAR(255) NOT NULL, "user_id" VARCHAR(255), "project_id" VARCHAR(255), "message" TEXT, "start_time" REAL NOT NULL, "finish_time" REAL, "updated_at" REAL);
@@ -257,15 +257,14 @@ CREATE TABLE "vpn" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "project_id" VARCHAR
 CREATE INDEX "vpn_project_id" ON "vpn" ("project_id");
 CREATE UNIQUE INDEX "vpn_port_id" ON "vpn" ("port_id");
 CREATE UNIQUE INDEX "vpn_host_listen_port" ON "vpn" ("host", "listen_port");
-CREATE TABLE "exposed_port" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "project_id" VARCHAR(255) NOT NULL, "server_id" VARCHAR(255) NOT NULL, "port" INTEGER NOT NULL, "host" VARCHAR(255) NOT NULL, "host_port" INTEGER NOT NULL, "created_at" REAL NOT NULL);
+CREATE TABLE "exposed_port" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "project_id" VARCHAR(255) NOT NULL, "server_id" VARCHAR(255) NOT NULL, "port" INTEGER NOT NULL, "host" VARCHAR(255) NOT NULL, "host_port" INTEGER NOT NULL, "created_at" REAL NOT NULL, "protocol" VARCHAR(255) NOT NULL DEFAULT 'tcp', "listen_address" VARCHAR(255) NOT NULL DEFAULT '');
 CREATE INDEX "exposed_port_project_id" ON "exposed_port" ("project_id");
 CREATE INDEX "exposed_port_server_id" ON "exposed_port" ("server_id");
-CREATE UNIQUE INDEX "exposed_port_host_host_port" ON "exposed_port" ("host", "host_port");
 CREATE TABLE "network_agent" ("host" VARCHAR(255) NOT NULL PRIMARY KEY, "description" TEXT, "admin_state_up" BOOLEAN NOT NULL);
-CREATE TABLE "console_token" ("digest" VARCHAR(255) NOT NULL PRIMARY KEY, "server_id" VARCHAR(255) NOT NULL, "kind" VARCHAR(255) NOT NULL, "client" VARCHAR(255) NOT NULL, "expires_at" REAL NOT NULL);
+CREATE TABLE "console_token" ("digest" VARCHAR(255) NOT NULL PRIMARY KEY, "server_id" VARCHAR(255) NOT NULL, "kind" VARCHAR(255) NOT NULL, "client" VARCHAR(255) NOT NULL, "expires_at" REAL NOT NULL, "access" TEXT);
 CREATE INDEX "console_token_server_id" ON "console_token" ("server_id");
 CREATE INDEX "console_token_expires_at" ON "console_token" ("expires_at");
-CREATE TABLE "volume_attachment" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "volume_id" VARCHAR(255) NOT NULL, "server_id" VARCHAR(255), "status" VARCHAR(255) NOT NULL, "device" VARCHAR(255), "bus" VARCHAR(255) NOT NULL, "boot_index" INTEGER, "tag" VARCHAR(255), "read_only" BOOLEAN NOT NULL, "delete_on_termination" BOOLEAN NOT NULL, "connector" TEXT, "created_at" REAL NOT NULL, "attached_at" REAL, "replaces" VARCHAR(255), "path" VARCHAR(255) NOT NULL DEFAULT '', "is_cdrom" BOOLEAN NOT NULL DEFAULT FALSE);
+CREATE TABLE "volume_attachment" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "volume_id" VARCHAR(255) NOT NULL, "server_id" VARCHAR(255), "status" VARCHAR(255) NOT NULL, "device" VARCHAR(255), "bus" VARCHAR(255) NOT NULL, "boot_index" INTEGER, "tag" VARCHAR(255), "read_only" BOOLEAN NOT NULL, "delete_on_termination" BOOLEAN NOT NULL, "connector" TEXT, "created_at" REAL NOT NULL, "attached_at" REAL, "replaces" VARCHAR(255), "path" VARCHAR(255) NOT NULL DEFAULT '', "is_cdrom" BOOLEAN NOT NULL DEFAULT FALSE, "mount_id" VARCHAR(255), "mounts_read_only" BOOLEAN NOT NULL DEFAULT FALSE);
 CREATE INDEX "volume_attachment_volume_id" ON "volume_attachment" ("volume_id");
 CREATE INDEX "volume_attachment_server_id" ON "volume_attachment" ("server_id");
 CREATE TABLE "volume_export" ("name" VARCHAR(255) NOT NULL PRIMARY KEY, "volume_id" VARCHAR(255) NOT NULL, "attachment_id" VARCHAR(255) NOT NULL, "host" VARCHAR(255) NOT NULL);
@@ -321,7 +320,7 @@ CREATE TABLE "launch_profile" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "project_
 CREATE UNIQUE INDEX "launch_profile_project_id_name" ON "launch_profile" ("project_id", "name");
 CREATE TABLE "server_snapshot" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "instance_uuid" VARCHAR(255) NOT NULL, "name" VARCHAR(255) NOT NULL, "status" VARCHAR(255) NOT NULL, "created_at" REAL NOT NULL, "contents" TEXT NOT NULL, "firmware" TEXT NOT NULL);
 CREATE UNIQUE INDEX "server_snapshot_instance_uuid_name" ON "server_snapshot" ("instance_uuid", "name");
-CREATE TABLE "host_share" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "project_id" VARCHAR(255) NOT NULL, "name" VARCHAR(255) NOT NULL, "host" VARCHAR(255) NOT NULL, "kind" VARCHAR(255) NOT NULL, "source" TEXT NOT NULL, "read_only" BOOLEAN NOT NULL, "created_at" REAL NOT NULL);
+CREATE TABLE "host_share" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "project_id" VARCHAR(255) NOT NULL, "name" VARCHAR(255) NOT NULL, "host" VARCHAR(255) NOT NULL, "kind" VARCHAR(255) NOT NULL, "source" TEXT NOT NULL, "read_only" BOOLEAN NOT NULL, "created_at" REAL NOT NULL, "backup" BOOLEAN NOT NULL DEFAULT FALSE);
 CREATE UNIQUE INDEX "host_share_project_id_name" ON "host_share" ("project_id", "name");
 CREATE TABLE "s3_object" ("bucket" VARCHAR(255) NOT NULL, "key" TEXT NOT NULL, "version_id" VARCHAR(255) NOT NULL, "ordinal" INTEGER NOT NULL, "is_current" BOOLEAN NOT NULL, "noncurrent_at" REAL, "data_id" VARCHAR(255) NOT NULL, "size" INTEGER NOT NULL, "etag" VARCHAR(255) NOT NULL, "checksum" VARCHAR(255) NOT NULL, "attributes" TEXT NOT NULL, "modified_at" REAL NOT NULL, PRIMARY KEY ("bucket", "key", "ordinal"));
 CREATE UNIQUE INDEX "s3_object_version_id_bucket_key" ON "s3_object" ("version_id", "bucket", "key");
@@ -372,13 +371,13 @@ CREATE TABLE "heat_addon" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "secret" TEXT
 CREATE TABLE "heat_stack" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "project_id" VARCHAR(255) NOT NULL, "is_purged" BOOLEAN NOT NULL);
 CREATE INDEX "heat_stack_project_id" ON "heat_stack" ("project_id");
 CREATE INDEX "user_policy_name" ON "user" ("policy_name");
-CREATE TABLE "alert_destination" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "name" VARCHAR(255) NOT NULL, "scheme" VARCHAR(255) NOT NULL, "sealed_url" TEXT NOT NULL, "heartbeat_s" INTEGER NOT NULL, "muted_until" REAL NOT NULL, "created_at" REAL NOT NULL);
+CREATE TABLE "alert_destination" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "name" VARCHAR(255) NOT NULL, "scheme" VARCHAR(255) NOT NULL, "sealed_url" TEXT NOT NULL, "heartbeat_s" INTEGER NOT NULL, "muted_until" REAL NOT NULL, "created_at" REAL NOT NULL, "reminds" BOOLEAN NOT NULL DEFAULT FALSE, "tested_at" REAL NOT NULL DEFAULT 0);
 CREATE UNIQUE INDEX "alert_destination_name" ON "alert_destination" ("name");
 CREATE TABLE "backup_job" ("id" INTEGER NOT NULL PRIMARY KEY, "uuid" VARCHAR(255) NOT NULL, "plan_id" VARCHAR(255) NOT NULL, "kind" VARCHAR(255) NOT NULL, "cause" VARCHAR(255) NOT NULL, "restore" TEXT, "state" VARCHAR(255) NOT NULL, "stage" TEXT NOT NULL, "interruptions" INTEGER NOT NULL, "report" TEXT NOT NULL, "started_at" REAL NOT NULL, "finished_at" REAL, "finished_steady" REAL NOT NULL);
 CREATE UNIQUE INDEX "backup_job_uuid" ON "backup_job" ("uuid");
 CREATE INDEX "backup_job_plan_id" ON "backup_job" ("plan_id");
-CREATE TABLE "cloud_backup_plan" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "destination" TEXT NOT NULL, "repository_id" VARCHAR(255) NOT NULL, "is_encrypted" BOOLEAN NOT NULL, "sealed_access" TEXT NOT NULL, "warning" TEXT NOT NULL, "settings" TEXT NOT NULL, "is_paused" BOOLEAN NOT NULL, "counted_from" REAL NOT NULL, "succeeded_at" REAL NOT NULL, "created_at" REAL NOT NULL);
-CREATE TABLE "restore_point" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "plan_id" VARCHAR(255) NOT NULL, "backup" VARCHAR(255) NOT NULL, "made_at" REAL NOT NULL, "server_id" VARCHAR(255) NOT NULL, "name" TEXT NOT NULL, "devices" TEXT NOT NULL, "test_result" VARCHAR(255) NOT NULL, "test_detail" TEXT NOT NULL, "tested_at" REAL);
+CREATE TABLE "cloud_backup_plan" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "destination" TEXT NOT NULL, "repository_id" VARCHAR(255) NOT NULL, "is_encrypted" BOOLEAN NOT NULL, "sealed_access" TEXT NOT NULL, "warning" TEXT NOT NULL, "settings" TEXT NOT NULL, "is_paused" BOOLEAN NOT NULL, "counted_from" REAL NOT NULL, "succeeded_at" REAL NOT NULL, "created_at" REAL NOT NULL, "other_repositories" TEXT NOT NULL DEFAULT '[]', "destination_warnings" TEXT NOT NULL DEFAULT '[]');
+CREATE TABLE "restore_point" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "plan_id" VARCHAR(255) NOT NULL, "backup" VARCHAR(255) NOT NULL, "made_at" REAL NOT NULL, "server_id" VARCHAR(255) NOT NULL, "name" TEXT NOT NULL, "devices" TEXT NOT NULL, "test_result" VARCHAR(255) NOT NULL, "test_detail" TEXT NOT NULL, "tested_at" REAL, "kind" VARCHAR(255) NOT NULL DEFAULT 'server', "project_id" VARCHAR(255), "repository_id" VARCHAR(255) NOT NULL DEFAULT '', "is_protected" BOOLEAN NOT NULL DEFAULT FALSE, "volume_ids" TEXT NOT NULL DEFAULT '[]');
 CREATE INDEX "restore_point_plan_id" ON "restore_point" ("plan_id");
 CREATE INDEX "restore_point_server_id" ON "restore_point" ("server_id");
 CREATE INDEX "volume_project_id_created_at_id" ON "volume" ("project_id", "created_at", "id");
@@ -425,6 +424,14 @@ CREATE INDEX "instance_terminated" ON "instance" ("terminated_at", "uuid");
 CREATE INDEX "instance_changed" ON "instance" (COALESCE("updated_at", "created_at"));
 CREATE INDEX "past_instance_terminated_at_uuid" ON "past_instance" ("terminated_at", "uuid");
 CREATE INDEX "operation_subject_kind_id" ON "operation" ("subject_kind", "id");
+CREATE TABLE "activity" ("id" INTEGER NOT NULL PRIMARY KEY, "started_at" REAL NOT NULL, "finished_at" REAL, "actor_kind" VARCHAR(255) NOT NULL, "actor" VARCHAR(255) NOT NULL, "user_id" VARCHAR(255) NOT NULL, "project_id" VARCHAR(255) NOT NULL, "is_private" BOOLEAN NOT NULL, "action" VARCHAR(255) NOT NULL, "cause" VARCHAR(255) NOT NULL, "subject_kind" VARCHAR(255) NOT NULL, "subject_id" VARCHAR(255) NOT NULL, "subject" VARCHAR(255) NOT NULL, "result" VARCHAR(255) NOT NULL, "detail" TEXT NOT NULL, "request" VARCHAR(255) NOT NULL, "request_id" VARCHAR(255) NOT NULL, "operation_id" VARCHAR(255));
+CREATE INDEX "activity_operation_id" ON "activity" ("operation_id");
+CREATE INDEX "activity_project_id_id" ON "activity" ("project_id", "id");
+CREATE INDEX "activity_subject_id_id" ON "activity" ("subject_id", "id");
+CREATE UNIQUE INDEX "exposed_port_host_host_port_protocol" ON "exposed_port" ("host", "host_port", "protocol");
+CREATE TABLE "oci_registry" ("name" VARCHAR(255) NOT NULL PRIMARY KEY, "public_only" BOOLEAN NOT NULL, "created_at" REAL NOT NULL);
+CREATE TABLE "ceph_cluster" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "secret" TEXT NOT NULL, "status" VARCHAR(255) NOT NULL, "error" TEXT NOT NULL);
+CREATE TABLE "ceph_member" ("id" VARCHAR(255) NOT NULL PRIMARY KEY, "host" VARCHAR(255) NOT NULL, "disk" VARCHAR(255) NOT NULL, "size_bytes" INTEGER NOT NULL, "revision" INTEGER NOT NULL, "has_monitor" BOOLEAN NOT NULL, "state" VARCHAR(255) NOT NULL, "created_at" REAL NOT NULL);
 INSERT INTO "default_security_group_rule" VALUES('a294939e-227d-450d-a44e-6976ec6d6d75','','egress','IPv4',NULL,NULL,NULL,NULL,NULL,1,1);
 INSERT INTO "default_security_group_rule" VALUES('3cb10f53-1227-48d8-8f27-6fa8c566cfe4','','egress','IPv6',NULL,NULL,NULL,NULL,NULL,1,1);
 INSERT INTO "default_security_group_rule" VALUES('77a46218-9476-4808-9847-e1c797d41ca6','','ingress','IPv4',NULL,NULL,NULL,NULL,'PARENT',1,0);
