@@ -7,9 +7,10 @@ from playwright.sync_api import expect
 
 from tests import oci
 from tests.ui.browsers import Tab, chromium
+from tests.ui.test_first_server import switch  # noqa: F401 - each test's cloud needs a new switch
 from tests.ui.test_real_guest import at_prompt, open_console
 from tests.vm.application_lab import CRASH, application_lab
-from tests.vm.conftest import capability_cache, switch, tiny_image  # noqa: F401 - fixtures
+from tests.vm.conftest import capability_cache, tiny_image  # noqa: F401 - fixtures
 
 pytestmark = [pytest.mark.root, pytest.mark.full, oci.needs_tools]
 UPDATE_MS = 120_000
