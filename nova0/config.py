@@ -84,7 +84,7 @@ declare(
             help="Mirror URL (such as http://mirror.lan) that nova0 uses instead of each distribution's "
             "site. The mirror must serve the same images and checksum files under the same paths.",
         ),
-        cfg.BoolOpt("confirm_rm", default=False, help="Make `nova0 rm` ask for confirmation on a terminal."),
+        cfg.BoolOpt("confirm_rm", default=False, help="Make `nova0 rm SERVER` ask for confirmation on a terminal."),
     ]
 )
 declare(

@@ -28,8 +28,8 @@ _REFUSED = {
     "key": "each server gets its student's key",
     "lan": "each student can run `nova0 expose`",
     "cell": "the networks of a class are not in a cell",
-    "share": "attach it to each server with `nova0 share attach`",
-    "nesting": "attach it to each server with `nova0 share attach`",
+    "share": "attach it to each server with `nova0 share attach NAME SERVER`",
+    "nesting": "attach it to each server with `nova0 share attach NAME SERVER`",
     "volume": "a volume belongs to one project",
     "spare": "a warm pool belongs to one project",
 }

@@ -98,7 +98,7 @@ def configure(parser: argparse.ArgumentParser) -> None:
 def configure_labels(parser: argparse.ArgumentParser) -> None:
     """Add the options that identify one server, which a profile does not store."""
     parser.add_argument("--hostname", metavar="NAME", help="host name of the guest (default: derived from NAME)")
-    parser.add_argument("--description", metavar="TEXT", help="description that `nova0 show` prints")
+    parser.add_argument("--description", metavar="TEXT", help="description that `nova0 show SERVER` prints")
 
 
 def configure_env_file(parser: argparse.ArgumentParser) -> None:

@@ -17,7 +17,7 @@ JSON = True
 
 def configure(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("server", metavar="SERVER", help="server name or ID")
-    parser.add_argument("--reason", metavar="TEXT", help="reason that `nova0 show` prints")
+    parser.add_argument("--reason", metavar="TEXT", help="reason that `nova0 show SERVER` prints")
 
 
 def run(args: argparse.Namespace) -> Result:

@@ -169,8 +169,9 @@ def _print_servers(rows: list[dict[str, Any]], *, has_cells: bool, has_updates: 
         if row["update_error"]:
             say(f"{name}: {row['update_error']}")
         if row["expires_at"]:
-            command = "OS_CLOUD=nova0-admin nova0 expire PROJECT/NAME" if has_projects else "nova0 expire SERVER"
-            say(f"{name}: expires at {row['expires_at']}; `{command} WHEN` changes that")
+            across = "`OS_CLOUD=nova0-admin nova0 expire PROJECT/NAME WHEN`"
+            command = across if has_projects else "`nova0 expire SERVER WHEN`"
+            say(f"{name}: expires at {row['expires_at']}; {command} changes that")
     for name in sorted({row["cell"] for row in rows if row["cell_state"] == "down"}):
         say(f"cell {name} is unreachable, so the state of its servers is unknown: see `nova0 cell list`")
     for host, lines in {row["host"]: row["host_troubles"] for row in rows}.items():
