@@ -164,6 +164,26 @@ def test_a_move_keeps_the_disk_if_the_new_site_loses_the_server(tree, monkeypatc
     assert tree.wait(id, "ACTIVE")["addresses"] and tree.sites_of(id) == ["top"]
 
 
+def test_a_move_keeps_the_disk_if_the_new_site_has_started_the_server_and_is_deleting_it(tree, monkeypatch):
+    id, driver = tree.boot("east/shop"), tree.hosts["west"].driver
+    shelve(tree, id)
+    define, remove, may_define, may_remove = driver.define, driver.remove, Event(), Event()
+    monkeypatch.setattr(driver, "define", lambda *words: (may_define.wait(), define(*words))[1])
+    moving = gevent.spawn(tree.act, id, "unshelve", {"availability_zone": "west"})
+    wait_until(lambda: (row := tree.row("top", id)).cell == "west" and row.cell_report)
+    with tree.cut("west"):
+        may_define.set()
+        tree.wait(id, "ACTIVE", west := tree.clouds["west"].admin)
+        monkeypatch.setattr(driver, "remove", lambda uuid: (may_remove.wait(), remove(uuid))[1])
+        ok(west.delete(f"/v2.1/servers/{id}"), 204)
+    wait_until(lambda: tree.row("top", id).cell_report.task_state == "deleting")
+    may_remove.set()
+    moving.get()
+    tree.wait(id, "SHELVED_OFFLOADED")
+    ok(tree.act(id, "unshelve", {"availability_zone": "nova"}), 202)
+    assert tree.wait(id, "ACTIVE")["addresses"] and tree.sites_of(id) == ["top"]
+
+
 def test_a_server_with_a_volume_or_a_running_one_does_not_move(tree):
     volume = {"source_type": "blank", "destination_type": "volume", "volume_size": 1}
     id = tree.boot("west", block_device_mapping_v2=[volume])

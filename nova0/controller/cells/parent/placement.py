@@ -36,7 +36,7 @@ from nova0.controller.network.service import auto_allocated
 from nova0.controller.scheduler.values.hints import as_list
 from nova0.objects.cell import Network, NewServer
 from nova0.objects.server_spec import ServerSpec
-from nova0.objects.states import VmState
+from nova0.objects.states import TaskState, VmState
 
 STEPS = ("select_cell", "copy_to_cell", "submit_to_cell", "await_cell", "withdraw_from_cell")
 
@@ -144,6 +144,8 @@ class CellPlacement(ServerOperation[StateT]):
             if self.keeps_failed_server() and not self._rank().order:
                 raise Failed("; ".join(self.state.cell_reasons))
             return Done(commit=lambda: remote_servers.clear_report(self.uuid), next="withdraw_from_cell")
+        if report.task_state == TaskState.DELETING:  # A build can end after the cell has accepted a delete.
+            return operation.after_report(self, row)
 
         def commit() -> None:
             current = InstanceRow.known("uuid", self.uuid)
