@@ -7,9 +7,11 @@ import pytest
 from cell_tree import ok, tree_of
 from gevent.event import Event
 
+from nova0.controller.compute.operations.delete import Delete
 from nova0.controller.db.image_tables import ImageRow
 from nova0.controller.db.network_tables import PortRow
 from nova0.host.virt.fake import FAIL_KEY
+from nova0.objects.errors import DriverError
 from nova0.objects.instant import SERVER_PROPERTY, SPARE
 from tests.waiting import wait_until
 
@@ -180,6 +182,24 @@ def test_a_move_keeps_the_disk_if_the_new_site_has_started_the_server_and_is_del
     may_remove.set()
     moving.get()
     tree.wait(id, "SHELVED_OFFLOADED")
+    ok(tree.act(id, "unshelve", {"availability_zone": "nova"}), 202)
+    assert tree.wait(id, "ACTIVE")["addresses"] and tree.sites_of(id) == ["top"]
+
+
+def test_a_move_keeps_the_disk_if_the_new_site_deletes_a_failed_build_only_later(tree, monkeypatch):
+    def fail(*words):
+        raise DriverError("the disk is broken")
+
+    id, west, unhost = tree.boot("east/shop"), tree.clouds["west"], Delete.unhost
+    shelve(tree, id)
+    with monkeypatch.context() as patch:
+        patch.setattr(tree.hosts["west"].driver, "define", fail)
+        patch.setattr(Delete, "unhost", lambda self: (fail if self.context.store is west.store else unhost)(self))
+        tree.act(id, "unshelve", {"availability_zone": "west"})
+        assert "delete failed" in tree.wait(id, "ERROR")["fault"]["message"]
+    ok(west.admin.delete(f"/v2.1/servers/{id}"), 204)
+    wait_until(lambda: (row := tree.row("top", id)).deleted_at or not row.cell)
+    assert tree.show(id)["status"] == "SHELVED_OFFLOADED"
     ok(tree.act(id, "unshelve", {"availability_zone": "nova"}), 202)
     assert tree.wait(id, "ACTIVE")["addresses"] and tree.sites_of(id) == ["top"]
 

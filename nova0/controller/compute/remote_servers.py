@@ -124,7 +124,7 @@ def show_report(row: InstanceRow, report: ServerReport, spec: ServerSpec, zone: 
         metadata=report.metadata,
         tags=report.tags,
         availability_zone=zone,
-        launched_at=report.launched_at,
+        launched_at=report.launched_at or row.launched_at,  # A moving server has run at another site.
     )
 
 
@@ -213,6 +213,13 @@ def complete_move(server_id: str, zone: str | None) -> None:
 def mark_shelved(server_id: str) -> None:
     """Leave a server shelved in this cloud after a failed move."""
     set_instance(server_id, vm_state=VmState.SHELVED_OFFLOADED, power_state=PowerState.SHUTDOWN)
+
+
+def return_to_shelf(server_id: str) -> None:
+    """Shelve a server in this cloud again after its cell has deleted what a failed move left there."""
+    unassign(server_id)
+    mark_shelved(server_id)
+    set_instance(server_id, task_state=None, availability_zone=None)
 
 
 def end_task(server_id: str) -> None:

@@ -92,11 +92,14 @@ def apply_absence(cell: str, row: InstanceRow, asked_at: float) -> bool:
 
 
 def forget(row: InstanceRow) -> None:
-    """Delete a server in this cloud without deleting it in its cell."""
+    """Delete a server in this cloud without deleting it in its cell. It stays shelved if this cloud has its disk."""
     remote_servers.clear_report(row.uuid)
     running = {operation.kind for operation in server_actions.unfinished(row.uuid)}
     if "delete" in running or ("cell_move" in running and row.shelved_image_id):  # A move fails and keeps the disk.
         signals.send(signal_of(row.uuid))
+        return
+    if row.shelved_image_id:  # A move has failed earlier, and could not withdraw the server at that time.
+        remote_servers.return_to_shelf(row.uuid)
         return
     remote_servers.mark_deleting(row.uuid)
     data = {"task_state": TaskState.DELETING, "has_left_cell": True}
