@@ -18,6 +18,6 @@ def chosen() -> dict[str, str]:
             raise ValueError(f"{name} must have 1 to 128 printable ASCII characters, without spaces")
     if (ACCESS_KEY in found) != (SECRET_KEY in found):
         raise ValueError(f"set both {ACCESS_KEY} and {SECRET_KEY}, or neither")
-    if not re.fullmatch(r"[\w.-]*", found.get(ACCESS_KEY, "")):  # Other characters separate the parts of a signature.
+    if not re.fullmatch(r"[A-Za-z0-9_.-]*", found.get(ACCESS_KEY, "")):  # Other characters split a signature.
         raise ValueError(f"{ACCESS_KEY} may contain only letters, digits, dots, hyphens and underscores")
     return found
