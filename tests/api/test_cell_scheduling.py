@@ -186,7 +186,10 @@ def test_a_move_keeps_the_disk_if_the_new_site_has_started_the_server_and_is_del
     assert tree.wait(id, "ACTIVE")["addresses"] and tree.sites_of(id) == ["top"]
 
 
-def test_a_move_keeps_the_disk_if_the_new_site_deletes_a_failed_build_only_later(tree, monkeypatch):
+@pytest.fixture
+def stranded(tree, monkeypatch):
+    """Return the ID of a server that has failed to move to west, which could not delete its attempt."""
+
     def fail(*words):
         raise DriverError("the disk is broken")
 
@@ -197,11 +200,33 @@ def test_a_move_keeps_the_disk_if_the_new_site_deletes_a_failed_build_only_later
         patch.setattr(Delete, "unhost", lambda self: (fail if self.context.store is west.store else unhost)(self))
         tree.act(id, "unshelve", {"availability_zone": "west"})
         assert "delete failed" in tree.wait(id, "ERROR")["fault"]["message"]
-    ok(west.admin.delete(f"/v2.1/servers/{id}"), 204)
-    wait_until(lambda: (row := tree.row("top", id)).deleted_at or not row.cell)
-    assert tree.show(id)["status"] == "SHELVED_OFFLOADED"
-    ok(tree.act(id, "unshelve", {"availability_zone": "nova"}), 202)
-    assert tree.wait(id, "ACTIVE")["addresses"] and tree.sites_of(id) == ["top"]
+    return id
+
+
+def test_a_move_keeps_the_disk_if_the_new_site_deletes_a_failed_build_only_later(tree, stranded):
+    ok(tree.clouds["west"].admin.delete(f"/v2.1/servers/{stranded}"), 204)
+    wait_until(lambda: (row := tree.row("top", stranded)).deleted_at or not row.cell)
+    assert tree.show(stranded)["status"] == "SHELVED_OFFLOADED"
+    ok(tree.act(stranded, "unshelve", {"availability_zone": "nova"}), 202)
+    assert tree.wait(stranded, "ACTIVE")["addresses"] and tree.sites_of(stranded) == ["top"]
+
+
+def test_a_failed_move_keeps_the_disk_if_the_new_site_is_removed_by_force(tree, stranded):
+    ok(tree.top.admin.delete("/nova0/v1/cells/west?force=true"), 204)
+    status = tree.show(stranded)["status"]
+    tree.link("west")
+    assert status == "SHELVED_OFFLOADED"
+    ok(tree.act(stranded, "unshelve", {"availability_zone": "nova"}), 202)
+    assert tree.wait(stranded, "ACTIVE")["addresses"] and tree.sites_of(stranded) == ["top"]
+    assert not tree.row("west", stranded).deleted_at
+
+
+def test_deleting_a_failed_move_at_the_parent_deletes_the_disk_and_the_sites_attempt(tree, stranded):
+    path = f"/image/v2/images/{tree.row('top', stranded).shelved_image_id}"
+    ok(tree.top.admin.get(path), 200)
+    delete(tree, stranded, tree.top.demo)
+    ok(tree.top.admin.get(path), 404)
+    assert tree.row("west", stranded).deleted_at
 
 
 def test_a_server_with_a_volume_or_a_running_one_does_not_move(tree):

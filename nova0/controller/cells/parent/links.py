@@ -116,7 +116,10 @@ def update(caller: Caller, name: str, *, enabled: bool | None = None, weight_off
 
 @service_call("compute DELETE /cells/{id}", needs="admin", resource="cell")
 def remove(caller: Caller, name: str, *, force: bool = False) -> None:
-    """Unlink a cell. With `force`, its servers disappear from this cloud and keep running at their site."""
+    """Unlink a cell. With `force`, its servers disappear from this cloud and keep running at their site.
+
+    A server that has failed to move to the cell stays shelved, because this cloud has its only disk.
+    """
 
     def unlink() -> tuple[CellRow, list[str]]:
         cell = _get(name)
