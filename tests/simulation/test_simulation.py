@@ -5,6 +5,7 @@ import re
 import subprocess
 from pathlib import Path
 
+import gevent
 import pytest
 
 pytestmark = pytest.mark.once
@@ -43,8 +44,10 @@ def simulate(folder, *words, code=0):
 
 
 def test_a_seed_gives_the_same_trace_alone_and_beside_another(tmp_path):
-    simulate(tmp_path / "both", "--seed", "2-3", "--jobs", "2", "--trace")
+    """The two commands run at once, because seed 3 takes about a minute of CPU time."""
+    both = gevent.spawn(simulate, tmp_path / "both", "--seed", "2-3", "--jobs", "2", "--trace")
     simulate(tmp_path / "alone", "--seed", "3", "--trace")
+    both.get()
     other, first, second = (
         (tmp_path / name).read_text().splitlines()
         for name in ("both/seed-2.log", "both/seed-3.log", "alone/seed-3.log")
@@ -56,7 +59,7 @@ def test_the_seeds_of_this_commit_pass(tmp_path):
     """The seeds depend on the source, so a change of the documentation keeps them."""
     sources = sorted(path for top in ("nova0", "agents") for path in (TOP / top).rglob("*.py"))
     first = int(hashlib.sha256(b"".join(path.read_bytes() for path in sources)).hexdigest()[:7], 16)
-    assert "2 passed" in simulate(tmp_path, "--seed", f"{first}-{first + 1}")
+    assert "2 passed" in simulate(tmp_path, "--seed", f"{first}-{first + 1}", "--jobs", "2")
 
 
 @pytest.mark.parametrize("case", ["native_thread", "real_socket", "real_clock"])
