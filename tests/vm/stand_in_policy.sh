@@ -24,6 +24,8 @@ sysctl user.max_user_namespaces=0
 try_as_user | grep 'raise the sysctl user.max_user_namespaces'
 sysctl "user.max_user_namespaces=$limit"
 
+. tests/vm/debian13_common.sh
+allow_a_slow_machine
 nova0 up --daemon --driver uml
 mv /srv/heat/addons /var/lib/nova0/
 nova0 addon enable heat
