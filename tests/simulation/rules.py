@@ -86,6 +86,7 @@ class Rules:
         self._created_at, self._volumes, self._verified = {}, set(), set()
         self._cloud.conductor.before_step.append(self._note_state)
         self._cloud.conductor.after_run += [self._verify_end, self._verify_addresses, self._verify_plans]
+        self._cloud.conductor.after_run.append(self._verify_failed_extension)
         self._cloud.on_rollback.append(self._forget)
 
     def _forget(self, _):
@@ -126,6 +127,13 @@ class Rules:
             KERNEL.fail(
                 f"{row.kind} of {row.subject} was rolled back, but {before} on {source} is now {after} on {host}"
             )
+
+    def _verify_failed_extension(self, operation):
+        """Check the size at once, because the rules at rest ignore a volume in an error state."""
+        if (row := operation.row).kind == "volume.resize" and not self._cloud.is_rolling_back:
+            for before, after in self._sql(_SIZES_AFTER_A_FAILURE, row.uuid):
+                if after != before:
+                    KERNEL.fail(f"the extension of {row.subject} has failed, but its {before} GiB are now {after}")
 
     def _verify_addresses(self, operation):
         """Check that a guest which may run has its ports, their addresses and its allocation, unless it is fenced."""
@@ -230,6 +238,9 @@ _IS_NOWHERE_WITH_A_CLAIM = """SELECT 1 FROM instance JOIN claim ON instance_uuid
     WHERE uuid = ? AND instance.host IS NULL AND task_state IS NULL"""
 _AFTER_A_FAILED_DELETION = """SELECT 'failed_deletion' FROM operation WHERE subject = ? AND kind = 'delete'
     AND state = 'failed' AND id < (SELECT id FROM operation WHERE uuid = ?)"""
+_SIZES_AFTER_A_FAILURE = """SELECT data ->> 'size_before', size_gb
+    FROM operation AS o JOIN volume ON volume.id = subject
+    WHERE uuid = ? AND state = 'failed' AND o.id = (SELECT max(id) FROM operation WHERE subject = o.subject)"""
 _IS_UNFENCED = "SELECT 1 FROM host WHERE host = ? AND NOT forced_down"
 _PORTS_WITH_ADDRESSES = "SELECT id FROM port WHERE device_id = ? AND id IN (SELECT port_id FROM fixed_address)"
 _IS_IN_USE = """SELECT 1 FROM volume WHERE id = ? AND status NOT LIKE '%deleting'

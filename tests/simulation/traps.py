@@ -7,6 +7,7 @@ import os
 import signal
 from collections import Counter
 from contextlib import contextmanager
+from functools import partial
 
 import gevent
 from gevent.pool import Group
@@ -164,6 +165,18 @@ def deletion_during_a_plan(run):
         plan = {"server_id": server, "period": "daily", "rotation": 1}
         lab.tenant.call("POST", "/nova0/v1/backup-plans", {"backup_plan": plan})
         wait_until(lambda: not lab.sql(_IS_LIVE, server), "the server is deleted during its backup", 300, 1)
+
+
+def failed_extension(run):
+    """Let a pool fail to extend a volume. The rule for the volume's size applies when the operation ends."""
+    lab = run.workload
+    volume = lab.tenant.call("POST", f"{actions.VOLUMES}/volumes", {"volume": {"size": 1}})["volume"]["id"]
+    has_status = partial(lab.sql, "SELECT 1 FROM volume WHERE id = ? AND status = ?", volume)
+    wait_until(lambda: has_status("available"), "a volume is created", 300, 1)
+    run.note_fault("failing_drivers")
+    run.cloud.drivers.fails_once.add(volume)
+    actions.extend_volume(lab, volume, 1)
+    wait_until(lambda: has_status("error_extending"), "the volume's extension fails", 300, 1)
 
 
 def guest_failures(run):

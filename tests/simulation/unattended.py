@@ -232,6 +232,7 @@ class Run(logging.Handler):
         """Cause what the random faults reach in only some batches."""
         self.damage(faults.failing_task)
         traps.deletion_during_a_plan(self)
+        traps.failed_extension(self)
         self.settle()
         self.workload.delete_everything()
         self.settle()
