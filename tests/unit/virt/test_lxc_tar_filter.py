@@ -3,13 +3,16 @@
 import gzip
 import io
 import lzma
+import os
 import struct
 import subprocess
 import tarfile
 
 import pytest
 
+from nova0.host.virt.lxc import tar_filter
 from nova0.host.virt.lxc.tar_filter import Filter
+from nova0.system import programs
 
 pytestmark = pytest.mark.quick
 LONG = "d" * 120 + "/ü" + "f" * 130
@@ -120,3 +123,16 @@ def test_a_sparse_file_stays_sparse(filtered, tmp_path, format):
 def test_a_damaged_archive_is_an_error(filtered, damage, error):
     with pytest.raises(error):
         filtered(damage(archive({"name": "file", "data": b"x" * 2000})))
+
+
+@pytest.mark.root
+def test_the_program_reports_damage_before_tar_sees_the_end_of_its_input(tmp_path):
+    """Only the first lines of both programs reach the user, and tar prints three about the early end."""
+    os.mkfifo(fifo := tmp_path / "filtered")
+    (cut := tmp_path / "cut.tar").write_bytes(archive({"name": "file", "data": b"x" * 2000})[:700])
+    command = [*programs.python_module(tar_filter.__name__), "65534", fifo]
+    with cut.open("rb") as source, (tmp_path / "errors").open("w+") as errors:
+        with subprocess.Popen(command, stdin=source, stderr=errors) as process:
+            fifo.read_bytes()
+            reported = os.pread(errors.fileno(), 200, 0)
+        assert (process.returncode, reported) == (1, b"the archive is damaged: it ends in the middle of a member\n")

@@ -19,7 +19,7 @@ import tarfile
 import zlib
 from collections import Counter
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from typing import IO, Any, cast
 
 from nova0.system.container_ids import MAX_ID, NOBODY
@@ -242,17 +242,18 @@ def main(owner: str, path: str) -> None:
     os.setgroups([])
     os.setgid(int(owner))
     os.setuid(int(owner))
-    try:
-        if target:
-            with target:
+    with target or nullcontext():
+        try:
+            if target:
                 cleaner.copy(sys.stdin.buffer, target.write)
-        else:
-            # umoci explains what is wrong with a layout, and may know a format that this program does not.
-            with suppress(*_DAMAGED, LookupError, TypeError, RecursionError, FileNotFoundError):
-                filter_layout(cleaner)
-    except _DAMAGED as error:
-        sys.exit(f"the archive is damaged: {error}")
-    except OSError as error:
-        sys.exit(error.strerror)
+            else:
+                # umoci explains what is wrong with a layout, and may know a format that this program does not.
+                with suppress(*_DAMAGED, LookupError, TypeError, RecursionError, FileNotFoundError):
+                    filter_layout(cleaner)
+        except (*_DAMAGED, OSError) as error:
+            # The cause is printed while the FIFO is open. Otherwise tar's errors about the early end can displace it.
+            cause = f"the archive is damaged: {error}" if isinstance(error, _DAMAGED) else error.strerror
+            print(cause, file=sys.stderr, flush=True)
+            sys.exit(1)
     for note in cleaner.notes():
         print(note)
