@@ -13,6 +13,7 @@ import uuid
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from statistics import median
 from typing import Any
 
 import gevent
@@ -54,6 +55,7 @@ pytestmark = pytest.mark.once
 LOOP_S, STORE_S = 0.050, 0.250
 WORST = ("/servers/detail?all_tenants=1", "ip=10.64", "end=2030-01-01T00:00:00", "/ports", "sort_key=mac_address")
 TRIES = 3  # the best counts: caches are warm, and what else runs on the machine was out of the way
+CREATIONS = 5
 
 
 @dataclass
@@ -102,6 +104,24 @@ class Crowd:
             if max(loop[-1] / LOOP_S, store[-1] / STORE_S) < 0.5:
                 break
         return status, min(loop), min(store)
+
+    def measured_creation(self, path: str, body: Any) -> tuple[int, float, float]:
+        """Create a resource several times, keep the last one, and return the status and the median costs.
+
+        A shared CPU can halve its speed during a long request, so the scale of a single time can be that far off.
+        """
+        loop, store = [], []
+        for left in reversed(range(CREATIONS if self.stretches.timed else 1)):
+            self.stretches.reset()
+            status, answer = self.ask("POST", path, body)
+            gevent.sleep(0)
+            loop.append(self.stretches.loop_s)
+            store.append(self.stretches.store_s)
+            assert status == 201, answer
+            if left:
+                [made] = msgspec.json.decode(answer).values()
+                assert self.ask("DELETE", f"{path}/{made['id']}")[0] == 204
+        return status, median(loop), median(store)
 
 
 def crowd_of(place: Path, servers: int, hosts: int, projects: int, images: int = 250) -> Crowd:
@@ -343,7 +363,10 @@ def test_no_change_of_what_thousands_use_keeps_the_loop_or_the_store(crowd):
     over = []
     with crowd.stretches:
         for method, path, body in asked:
-            status, loop_s, store_s = crowd.measured(method, path, body)
+            if body == {"subnet": slaac}:  # It gives an address to each of the ports.
+                status, loop_s, store_s = crowd.measured_creation(path, body)
+            else:
+                status, loop_s, store_s = crowd.measured(method, path, body)
             if os.environ.get("NOVA0_BUDGET_SHOWN"):
                 print(f"{status} loop {loop_s * 1000:6.1f} ms store {store_s * 1000:6.1f} ms {method} {path}")
             assert status < 500, path

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import hashlib
+import uuid
 from ipaddress import IPv6Address
 
 import pytest
 from network_requests import V2, host_view, make_network, make_port, make_subnet, refused
+from served import FakeGuests
 
 from nova0.config import CONF
 from nova0.controller.compute import instance_view
 from nova0.controller.db.compute_tables import InstanceRow
+from nova0.controller.db.network_tables import PortRow
 from nova0.controller.network.extensions import ipv6
 from nova0.objects import metadata
 
@@ -55,6 +58,37 @@ def test_with_slaac_every_port_has_the_address_of_its_mac(cloud):
     refused(http.put(f"{V2}/subnets/{subnet['id']}", {"subnet": {"enable_dhcp": False}}), 400, "enable_dhcp")
     assert http.delete(f"{V2}/subnets/{subnet['id']}").status_code == 204
     assert addresses(http, before) == ["10.20.0.2"]
+
+
+def test_a_slaac_subnet_updates_the_servers_and_the_networks_that_depend_on_its_addresses(cloud, monkeypatch):
+    http, guests = cloud.demo, FakeGuests()
+    network, *others = (make_network(http) for _ in range(3))
+    make_subnet(http, network)
+    ports = []
+    for other in others:  # Each port has a group of its own, which a rule on another network names.
+        member, listener = (
+            http.post(V2 + "/security-groups", {"security_group": {"name": name}}).json()["security_group"]["id"]
+            for name in ("member", "listener")
+        )
+        rule = {"security_group_id": listener, "direction": "ingress", "remote_group_id": member}
+        assert http.post(V2 + "/security-group-rules", {"security_group_rule": rule}).ok
+        make_port(http, other, security_groups=[listener])
+        ports.append(make_port(http, network, security_groups=[member])["id"])
+    server = str(uuid.uuid4())
+    cloud.store.write(lambda: PortRow.change({"id": ports[0]}, device_id=server, device_owner="compute:nova"))
+    for name in ("update_metadata", "networks_changed"):
+        monkeypatch.setattr(cloud.services.guests, name, getattr(guests, name))
+
+    def verify(change):
+        guests.changed.clear(), guests.described.clear()
+        before = [http.get(f"{V2}/ports/{id}").json()["port"]["revision_number"] for id in ports]
+        result = change()
+        assert guests.described == [server] and guests.changed == [sorted(one["id"] for one in (network, *others))]
+        assert [http.get(f"{V2}/ports/{id}").json()["port"]["revision_number"] - 1 for id in ports] == before
+        return result
+
+    subnet = verify(lambda: make_subnet(http, network, "fd00:2::/64", **SLAAC))
+    assert verify(lambda: http.delete(f"{V2}/subnets/{subnet['id']}")).status_code == 204
 
 
 @pytest.mark.covers("S102", "S305")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import os
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 import peewee
 
@@ -25,8 +25,6 @@ _NEXT_VNI = "next_vni"
 _MAC_TRIES = 16
 _GIVE = 'INSERT INTO "fixed_address" ("subnet_id", "ip_address", "port_id") VALUES '
 _AT_ONCE = 250  # rows in one statement, which SQLite bounds
-# These columns of a port decide who is notified of its change.
-_CONCERNED = ("network_id", "project_id", "security_groups", "device_id", "device_owner")
 CLOUDS_OWN = "network:"  # how device_owner begins for ports of routers and floating addresses
 Fixed = dict[str, Any]  # what is asked for: {"subnet_id"?, "ip_address"?}; with neither, an address of each family
 
@@ -146,12 +144,33 @@ def check_automatic(subnet: SubnetRow, wanted: str, mac: str | None) -> None:
         )
 
 
-def give_automatic(subnet: SubnetRow) -> list[PortRow]:
-    """A new subnet in which guests make their addresses: each port of its network gets its own. Returns the ports."""
+class Readdressed(NamedTuple):
+    """Describes ports whose addresses change together. A `PortRow` for each of thousands would delay other writes."""
+
+    macs: dict[str, str]  # The keys are the ports' IDs.
+    servers: set[str]
+    samples: list[PortRow]  # One partial row stands for all ports with the same project and security groups.
+
+
+def _readdress(network_id: str, condition: Any) -> Readdressed:
+    """Raise the revisions of the ports that match a condition, which all belong to one network."""
+    server = peewee.Case(None, [(PortRow.has_server(), PortRow.device_id)])
+    query = PortRow.select(PortRow.id, PortRow.mac_address, server, PortRow.project_id, PortRow.security_groups)
+    found = DATABASE.execute(query.where(condition)).fetchall()
+    PortRow.update(revision=PortRow.revision + 1, updated_at=now()).where(condition).execute()
+    samples = [
+        PortRow(network_id=network_id, project_id=project, security_groups=PortRow.security_groups.python_value(groups))
+        for project, groups in dict.fromkeys(row[3:] for row in found)
+    ]
+    return Readdressed({row[0]: row[1] for row in found}, {row[2] for row in found if row[2]}, samples)
+
+
+def give_automatic(subnet: SubnetRow) -> Readdressed:
+    """Give each guest port of the network its address in a new SLAAC subnet."""
     of_guests = (PortRow.network_id == subnet.network_id) & ~PortRow.device_owner.startswith(CLOUDS_OWN)
-    ports = list(PortRow.rows_of(PortRow.select().where(of_guests), ("id", "mac_address", *_CONCERNED)))
-    rows = [(subnet.id, ipv6.RFC2462.address(subnet.cidr, port.mac_address), port.id) for port in ports]
-    if any(address == subnet.gateway_ip for _, address, _ in rows):
+    ports, subnet_id, cidr = _readdress(subnet.network_id, of_guests), subnet.id, subnet.cidr
+    rows = [(subnet_id, ipv6.RFC2462.address(cidr, mac), port_id) for port_id, mac in ports.macs.items()]
+    if subnet.gateway_ip in {address for _, address, _ in rows}:
         mac = ipv6.RFC2462.mac(str(subnet.gateway_ip))
         raise errors.Conflict(
             f"gateway_ip: {subnet.gateway_ip} conflicts with the address of the port with MAC {mac}.", "GatewayIpInUse"
@@ -159,11 +178,10 @@ def give_automatic(subnet: SubnetRow) -> list[PortRow]:
     for start in range(0, len(rows), _AT_ONCE):
         some = rows[start : start + _AT_ONCE]
         DATABASE.execute_sql(_GIVE + ", ".join(["(?, ?, ?)"] * len(some)), [value for row in some for value in row])
-    PortRow.update(revision=PortRow.revision + 1, updated_at=now()).where(of_guests).execute()
     return ports
 
 
-def take_back(subnet: SubnetRow) -> list[PortRow]:
+def take_back(subnet: SubnetRow) -> Readdressed:
     """Its addresses, for it is to go. Returns the ports that had them. ApiError 409 unless all are addresses that
     guests made themselves, and no server's port is left with none."""
     table = FixedAddressRow
@@ -176,7 +194,6 @@ def take_back(subnet: SubnetRow) -> list[PortRow]:
             "One or more ports have an IP allocation from this subnet.",
             "SubnetInUse",
         )
-    ports = list(PortRow.rows_of(PortRow.select().where(have), _CONCERNED))
-    PortRow.update(revision=PortRow.revision + 1, updated_at=now()).where(have).execute()
+    ports = _readdress(subnet.network_id, have)
     table.delete().where(table.subnet_id == subnet.id).execute()
     return ports

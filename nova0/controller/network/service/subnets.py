@@ -11,7 +11,7 @@ from msgspec import UNSET, UnsetType
 from nova0.controller import errors
 from nova0.controller.caller import Caller, service_call
 from nova0.controller.db.base_table import now
-from nova0.controller.db.network_tables import NetworkRow, PortRow, SubnetRow
+from nova0.controller.db.network_tables import NetworkRow, SubnetRow
 from nova0.controller.network import addresses, allocation, gateway_ports, published_names, quotas, resources, revision
 from nova0.controller.network.addresses import Range
 from nova0.controller.network.extensions import ipv6
@@ -70,13 +70,14 @@ def _of_other_projects(caller: Caller) -> Any:
 
 @service_call("network POST /subnets", needs="member", resource="subnet")
 def create(caller: Caller, *specs: SubnetSpec) -> list[SubnetRow]:
-    def transaction() -> tuple[list[SubnetRow], list[PortRow], list[str]]:
+    def transaction() -> tuple[list[SubnetRow], set[str], list[str]]:
         rows = [insert(caller, spec) for spec in specs]
-        ports = [port for row in rows if ipv6.is_automatic(row) for port in allocation.give_automatic(row)]
-        return rows, ports, revision.ports_changed(ports)
+        changes = [allocation.give_automatic(row) for row in rows if ipv6.is_automatic(row)]
+        servers = {server for ports in changes for server in ports.servers}
+        return rows, servers, revision.ports_changed(port for ports in changes for port in ports.samples)
 
-    rows, ports, affected = caller.store.write(transaction)
-    _notify(caller, affected + [row.network_id for row in rows], ports)
+    rows, servers, affected = caller.store.write(transaction)
+    _notify(caller, affected + [row.network_id for row in rows], servers)
     return rows
 
 
@@ -153,20 +154,19 @@ def update(caller: Caller, id: str, spec: SubnetChanges, *, precondition: Precon
 
 @service_call("network DELETE /subnets/{id}", needs="member", resource="subnet")
 def delete(caller: Caller, id: str, *, precondition: Precondition = unconditional) -> None:
-    def transaction() -> tuple[list[str], list[PortRow]]:
+    def transaction() -> tuple[list[str], set[str]]:
         row = access.owned(caller, find(caller, id), "Subnet")
         external.subnets_change(row.network_id, caller.context)
         precondition(row)
         ports = allocation.take_back(row)
         row.delete_instance()
-        return revision.touch([row.network_id]) + revision.ports_changed(ports), ports
+        return revision.touch([row.network_id]) + revision.ports_changed(ports.samples), ports.servers
 
     _notify(caller, *caller.store.write(transaction))
 
 
-def _notify(caller: Caller, network_ids: list[str], readdressed: list[PortRow]) -> None:
+def _notify(caller: Caller, network_ids: list[str], servers: set[str]) -> None:
     notify_hosts(caller, network_ids)
-    servers = {port.device_id for port in readdressed if port.server_id}
     if servers:
         caller.services.guests.update_metadata(*servers)  # The metadata includes the addresses.
 
