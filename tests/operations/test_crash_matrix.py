@@ -3,6 +3,7 @@ before, within and after each call. tests/simulation/crashes.py draws from it fo
 
 from __future__ import annotations
 
+from contextlib import contextmanager
 from dataclasses import replace
 
 import pytest
@@ -11,7 +12,7 @@ from nova0.controller.conductor import kinds
 from nova0.objects.errors import DriverError
 from tests.operations import checker
 from tests.operations.cases import CASES, OPTIONS, Case, ready_for
-from tests.operations.world import CONTROLLER, World
+from tests.operations.world import CONTROLLER, HOSTS, World
 from tests.tiers import sample
 from tests.waiting import wait_until
 
@@ -86,7 +87,27 @@ def run(
 def test_no_crash_loses_doubles_or_strands_a_server(world, option, name, way):
     if name == "resize":  # on its own host: "migrate" goes to another
         world.only("lab1")
-    crash_everywhere(world, option, name, way)
+    if (name, way) != ("restore-snapshot", "forth"):
+        crash_everywhere(world, option, name, way)
+        return
+    world.only("lab1")
+    for host in ("lab1", "lab2"):  # The restore calls each host once, so all runs of a series need the same layout.
+        with volumes_only_on(world, host):
+            crash_everywhere(world, option, name, way)
+
+
+@contextmanager
+def volumes_only_on(world, host):
+    def set_other_pools(action):
+        for other in set(HOSTS) - {host}:
+            body = {"host": other, "binary": "cinder-volume"}
+            assert world.request("PUT", f"/volume/v3/os-services/{action}", body).ok
+
+    set_other_pools("disable")
+    try:
+        yield
+    finally:
+        set_other_pools("enable")
 
 
 def crash_everywhere(world, option, name, way, fails_at=None):
