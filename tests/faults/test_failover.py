@@ -78,6 +78,11 @@ def wait_until_whole(machines):
     return leader_of(machines)
 
 
+def running_hosts(machine):
+    """Return the machines that the failover commands on this one take to be running."""
+    return {one["host"] for one in machine.json("agents") if one["status"] in UP}
+
+
 def power_on(machine):
     machine.set_link(is_connected=True)
     machine.run("up", "--daemon")
@@ -190,7 +195,7 @@ def test_machines_are_repaired_replaced_and_lost(site):
     leader = leader_of([first, second])
     wait_until(lambda: "no other machine may fail" in first.run("failover", "status", code=None).stdout)
     assert "would lose their majority" in first.run("leave", "--yes", code=1).stderr
-    wait_until(lambda: not any(one["host"] == "lab3" and one["status"] in UP for one in leader.json("agents")))
+    wait_until(lambda: "lab3" not in running_hosts(leader))
     assert "lab3 is unreachable" in leader.run("failover", "enable", "--yes", code=1).stderr
     (fourth := site.machine()).join(leader.drill(PAGE, "replace"))
     wait_until_whole([first, second, fourth])
@@ -202,6 +207,7 @@ def test_machines_are_repaired_replaced_and_lost(site):
     second.power_off()
     wait_until(lambda: "the API is down" in fourth.run("failover", "status", code=None).stdout, "the majority is lost")
     wait_until(lambda: fourth.roles() == {"lab4": "follower"}, fourth.roles)
+    wait_until(lambda: running_hosts(fourth) == {"lab4"}, "the lost machines are down, and not only suspect")
     fourth.drill(PAGE, "recover")
     assert fourth.guests() == [server] and download(cloud(), image) == data
     boot(cloud(), "alone", availability_zone="nova:lab4")
