@@ -24,6 +24,7 @@ VOLUMES, IMAGES, NOVA0 = "/volume/v3", "/image/v2/images", "/nova0/v1"
 VERSIONS = "compute 2.84, volume 3.60"
 AT_REST = ("available", "in-use", "active", "error", "error_deleting")
 TRANSFERS = "images/_transfers"  # A host keeps its temporary copies of disks here.
+ABOUT_QEMU = re.compile(r"\d+ guests (run as root|have VNC on a TCP port|are not in a control group)")
 OPTIONS = {
     "NOVA0_RECLAIM_INSTANCE_INTERVAL": "86400",  # These two options give `restore` and `shelveOffload` something to do.
     "NOVA0_SHELVED_OFFLOAD_TIME": "-1",
@@ -322,6 +323,8 @@ class Cloud(ABC):
         assert output, f"`nova0 doctor` has failed: {errors}"
         findings = json.loads(output)
         found = (f"{one['subject']}: {one['found']}" for one in findings if one["level"] != "ok")
+        if self.kind_name != "vm":  # The command examines each QEMU on this machine, so these belong to other tests.
+            found = (one for one in found if not ABOUT_QEMU.search(one))
         return {key: one for one in found if (key := re.sub(r"\d+", "", one)) not in self.usual_warnings}
 
     def leftovers(self):
