@@ -55,7 +55,8 @@ pytestmark = pytest.mark.once
 LOOP_S, STORE_S = 0.050, 0.250
 WORST = ("/servers/detail?all_tenants=1", "ip=10.64", "end=2030-01-01T00:00:00", "/ports", "sort_key=mac_address")
 TRIES = 3  # the best counts: caches are warm, and what else runs on the machine was out of the way
-CREATIONS = 5
+CREATIONS = 5  # The median of five ignores two tries during which the CPU changed its speed.
+REPEATABLE = ("/network/v2.0/subnets", "/network/v2.0/security-group-rules")  # Deleting the resource undoes these.
 
 
 @dataclass
@@ -363,7 +364,7 @@ def test_no_change_of_what_thousands_use_keeps_the_loop_or_the_store(crowd):
     over = []
     with crowd.stretches:
         for method, path, body in asked:
-            if body == {"subnet": slaac}:  # It gives an address to each of the ports.
+            if path in REPEATABLE:
                 status, loop_s, store_s = crowd.measured_creation(path, body)
             else:
                 status, loop_s, store_s = crowd.measured(method, path, body)
