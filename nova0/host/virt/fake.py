@@ -36,6 +36,7 @@ from nova0.objects.network.topology import Port
 from nova0.objects.states import PowerState, SourceState
 from nova0.relay import End
 from nova0.system import atomic_file
+from nova0.system.threads import let_others
 
 LOG = logging.getLogger(__name__)
 STAGES = ("define", "start", "shut_down", "cut_power", "reset", "pause", "unpause", "remove", "suspend",
@@ -293,7 +294,13 @@ class FakeDriver(Driver):
         return None if guest is None else _found(uuid, guest)
 
     def found(self) -> list[Found]:
-        return [_found(uuid, guest) for uuid, guest in self._all.items()]
+        guests = []
+        for number, uuid in enumerate(list(self._all), 1):
+            if guest := self.find(uuid):
+                guests.append(guest)
+            if number % 100 == 0:  # A fake host may have ten thousand guests.
+                let_others()
+        return guests
 
     def console_log(self, uuid: str, most_bytes: int) -> bytes:
         guest = self._guest(uuid)

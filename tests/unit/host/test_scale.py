@@ -16,6 +16,8 @@ from nova0.host.operations import adopt
 from nova0.host.virt.fake import FakeGuest
 from nova0.objects.network.topology import in_piece
 from nova0.objects.states import PowerState
+from nova0.processes.lifecycle import YOUNG_OBJECTS
+from nova0.system import threads
 from tests.api.stretches import Stretches
 from tests.unit.host.lab import a_view, an_instance
 
@@ -66,8 +68,10 @@ def test_a_host_with_ten_thousand_servers_goes_on_serving_while_it_compares(lab,
         one.uuid: FakeGuest(1, one.name, one.domain_name, "/nowhere", power=PowerState.RUNNING) for one in servers
     }
     longest = {}
-    gc.collect()
-    gc.freeze()  # as the process does when it has started
+    thresholds = gc.get_threshold()
+    gc.collect()  # A host process sets up its garbage collector in this way when it has started.
+    gc.freeze()
+    gc.set_threshold(YOUNG_OBJECTS)
     try:
         for name, step in (("take up", adopt.adopt), ("look again", adopt.adopt), ("each minute", adopt.reconcile)):
             stretches = Stretches(timed=timed)
@@ -75,6 +79,16 @@ def test_a_host_with_ten_thousand_servers_goes_on_serving_while_it_compares(lab,
                 gevent.spawn(step, machine.guests).get()
             longest[name] = stretches.loop_s
     finally:
+        gc.set_threshold(*thresholds)
         gc.unfreeze()
     assert len(machine.records.all()) == count
     assert {name: f"{took * 1000:.0f} ms" for name, took in longest.items() if took > LOOP_S} == {}
+
+
+def test_the_fake_driver_lets_other_work_run_while_it_lists_guests(lab, monkeypatch):
+    driver = lab.host().driver
+    uuids = [str(number) for number in range(500)]
+    driver._all = {uuid: FakeGuest(1, uuid, uuid, "/nowhere") for uuid in uuids}
+    monkeypatch.setattr(threads, "TURN_S", -1.0)  # Each turn is over at once.
+    gevent.spawn(driver._all.pop, uuids[-1])
+    assert [guest.uuid for guest in driver.found()] == uuids[:-1]
